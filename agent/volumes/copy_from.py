@@ -36,6 +36,7 @@ from cloudless.host.files import opened, write_private
 LEDGER: Final = "copied.json"
 # Special keys in the ledger, beside the workloads' names. NEWEST: the last copy by any workload. WITHHELD: the last
 # version that was not copied, which the user may copy by hand. LEFT: the files that have left the source, and stay.
+# A file that returns to the source and is withheld remains in LEFT, because an older clone may have brought it.
 NEWEST, WITHHELD, LEFT = "", ":withheld", ":left"
 _SAFELY: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 # SQLite and DuckDB keep committed rows in such a file while the database itself is unchanged.
@@ -122,7 +123,6 @@ def copy_changed(
             del withheld[name]
         decided = verdicts(root, ledger, digests, workload=workload)
         for name, digest in digests.items():
-            ledger[LEFT].pop(name, None)
             verdict = Verdict.CREATE if is_new else decided.get(name)
             if verdict is Verdict.REPLACE and is_open_for_writing(root, name):
                 verdict = Verdict.KEEP  # another container would go on writing to the replaced file
@@ -132,6 +132,7 @@ def copy_changed(
                 kept.append(name)
                 withheld[name] = digest
                 continue
+            ledger[LEFT].pop(name, None)
             own[name] = digest
             if verdict is not None or newest.get(name) == digest:
                 newest[name] = digest

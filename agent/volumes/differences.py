@@ -55,7 +55,8 @@ def current(data: Path) -> Differences:
         if copy_from.note_copied_by_hand(root, ledger):  # the app may change the file again
             with copy_from.editing(data) as (_, ledger):
                 pass
-        left = (name for name in sorted(ledger.get(LEFT, ())) if copy_from.stored(root, name) is not None)
+        absent = ledger.get(LEFT, {}).keys() - ledger.get(WITHHELD, {}).keys()
+        left = (name for name in sorted(absent) if copy_from.stored(root, name) is not None)
         return tuple(sorted(ledger.get(WITHHELD, ()))[:REPORTED_MAX]), tuple(islice(left, REPORTED_MAX))
 
 
@@ -74,6 +75,7 @@ def use_volume(data: Path, names: Collection[str]) -> None:
     with copy_from.editing(data) as (_, ledger):
         for name in [name for name in ledger[WITHHELD] if not names or name in names]:
             ledger[NEWEST][name] = ledger[WITHHELD].pop(name)
+            ledger[LEFT].pop(name, None)
         for name in [name for name in ledger[LEFT] if not names or name in names]:
             copy_from.forget(ledger, name)
 

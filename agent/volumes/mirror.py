@@ -59,8 +59,6 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
             stays = newest[name] != DIRECTORY and copy_from.stored(root, name) is not None
             copy_from.forget(ledger, name)
             ledger[LEFT] |= {name: ""} if stays else {}
-        for name in wanted:
-            ledger[LEFT].pop(name, None)
         for name, verdict in copy_from.verdicts(root, ledger, wanted, workload=NEWEST).items():
             is_due = verdict in (Verdict.CREATE, Verdict.REPLACE)
             if verdict is Verdict.KEEP and _is_same(staging, staged[name], root, name):
@@ -72,6 +70,8 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
             changed += [name] if is_due else []
             newest[name] = wanted[name]
             withheld.pop(name, None)
+        for name in wanted.keys() - set(kept):
+            ledger[LEFT].pop(name, None)
     imports.discard(data.parent / _STAGING)
     return changed, kept
 

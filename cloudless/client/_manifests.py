@@ -19,7 +19,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.compose_discovery import project_files
 from cloudless.manifest.compose_files import is_compose
-from cloudless.manifest.git_history import deleted_in_git
+from cloudless.manifest.git_history import deleted_in_git, outside_checkout
 from cloudless.manifest.local_work import Holds
 from cloudless.manifest.workstation import Workstation
 from cloudless.wording import counted
@@ -72,6 +72,7 @@ def read(fabric: Fabric, sources: Sequence[Source], settings: ComposeSettings) -
             volume_content=content,
             deployed=fabric.deployed(),
             deleted_in_git=deleted_in_git,
+            outside_checkout=outside_checkout,
         )
     parsed = parse(sources, namespace=fabric.namespace, workstation=local)
     if problems := parsed.problems:

@@ -15,6 +15,7 @@ from cloudless.core.spec import Volume, WorkloadSpec
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE
 
 _DELETED: Final = "deleted.compose.cloudless.dev/"  # before the name of the workload's volume
+SPARSE: Final = "sparse.compose.cloudless.dev/"  # likewise; git tracks files that the checkout leaves out
 _DELETED_MAX: Final = 512  # twice the files of a small directory
 
 
@@ -23,6 +24,7 @@ class CopiedFiles(NamedTuple):
     volume: str  # the Volume that gets the files
     files: Volume  # the file volume that has them; empty if the source has lost its last file
     deleted: tuple[str, ...] = ()
+    is_sparse: bool = False
 
     @property
     def paths(self) -> frozenset[str]:
@@ -33,7 +35,7 @@ class CopiedFiles(NamedTuple):
     @property
     def is_whole(self) -> bool:
         """Whether these are all files of the source. In a manifest, other workloads may bring more."""
-        return self.name.startswith((BIND_DIRECTORY, BIND_FILE))
+        return self.name.startswith((BIND_DIRECTORY, BIND_FILE)) and not self.is_sparse
 
 
 def copied_files(spec: WorkloadSpec) -> Iterator[CopiedFiles]:
@@ -41,7 +43,8 @@ def copied_files(spec: WorkloadSpec) -> Iterator[CopiedFiles]:
     for name, volume in by_name.items():
         listed = spec.replica_annotations.get(_DELETED + name)
         if (claim := volume.persistent) is not None and (claim.copy_from or listed is not None):
-            yield CopiedFiles(name, claim.name, by_name.get(claim.copy_from, Volume()), _paths(listed or "[]"))
+            files, is_sparse = by_name.get(claim.copy_from, Volume()), SPARSE + name in spec.replica_annotations
+            yield CopiedFiles(name, claim.name, files, _paths(listed or "[]"), is_sparse)
 
 
 def deletion_annotation(name: str, deleted: Iterable[str]) -> tuple[str, str]:

@@ -50,7 +50,8 @@ def findings(fabric: Fabric, read: Parsed, *, mirrored: Collection[str], is_prev
             if is_preview and report.replaced:
                 message = f"volume/{copy.volume} gets your version of {listed(report.replaced)}"
                 yield about(Level.NOTE.value, message=f"{message}, which the application has not changed")
-            yield from new_differences(namespace, copy.volume, report.newly_kept, report.newly_left)
+            left = () if copy.volume in mirrored else report.newly_left
+            yield from new_differences(namespace, copy.volume, report.newly_kept, left)
 
 
 def new_differences(namespace: str, volume: str, kept: Sequence[str], left: Sequence[str]) -> Iterator[Finding]:

@@ -38,6 +38,8 @@ class Workstation:
     deployed: Callable[[str], Sequence[Any]] | None = field(default=None, kw_only=True)
     # Which of these paths below a directory were deleted in git. Only a client with the user's own files has this.
     deleted_in_git: Callable[[Path, Collection[str]], Collection[str]] | None = field(default=None, kw_only=True)
+    # The files below a directory that a sparse checkout leaves out.
+    outside_checkout: Callable[[Path], Collection[str]] | None = field(default=None, kw_only=True)
     submodules: tuple[Path, ...] = field(default=(), kw_only=True)  # besides those that .gitmodules lists
 
     def resolve(self, name: str, base: Path | None = None) -> Path:

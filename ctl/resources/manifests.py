@@ -84,7 +84,7 @@ def workstation(app: App, compose: ComposeSettings) -> Workstation:
 
 def connected(app: App, local: Workstation, *, adopting: bool = False) -> Workstation:
     """Asks the fabric only for a Compose project, so a mistake in a file is reported even without a context."""
-    from cloudless.manifest.git_history import deleted_in_git
+    from cloudless.manifest.git_history import deleted_in_git, outside_checkout
 
     recorded, deployed = cache(lambda: app.fabric.volume_content()), cache(lambda: app.fabric.deployed())
     return replace(
@@ -93,6 +93,7 @@ def connected(app: App, local: Workstation, *, adopting: bool = False) -> Workst
         volume_content=lambda name: recorded()(name),
         deployed=lambda kind: deployed()(kind),
         deleted_in_git=deleted_in_git,
+        outside_checkout=outside_checkout,
     )
 
 

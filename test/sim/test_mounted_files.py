@@ -230,3 +230,65 @@ def test_an_edit_in_a_large_directory_is_named_once_and_settled(project):
 def test_a_writable_directory_gets_its_note_once(project):
     assert "small" in compose_up(project).said.partition(" become")[0].rpartition("\nnote: ")[2]
     assert " become" not in compose_up(project).said
+
+
+def volume_of(project, directory):
+    return next(name for name in project.volumes() if directory in name)
+
+
+def test_a_restore_is_not_offered_as_the_undo_of_files_that_are_copied_again(project):
+    assert compose_up(project).ok
+    assert project.compose("down").ok
+    (project.home / "small" / FILE).write_text("closed")
+    said = compose_up(project).said
+    (snapshot,) = (found.metadata.name for found in project.client.resources(VolumeSnapshot).list())
+    assert "volume restore" not in said
+    assert snapshot in said
+    assert (
+        "copied into it again" in project.ctl("volume", "restore", volume_of(project, "small"), snapshot, "--yes").said
+    )
+
+
+def test_an_edit_in_a_directory_that_has_grown_is_a_change_that_no_rollback_undoes(project):
+    assert compose_up(project).ok
+    make_large(project)
+    assert compose_up(project).ok
+    assert compose_up(project).ok
+    (project.home / "large" / FILE).write_text("closed")
+    assert "unchanged" not in project.compose("up", "-d", "--dry-run").said
+    said = compose_up(project).said
+    assert "unchanged" not in said
+    assert said.count(FILE) == 1
+    assert "is unchanged" in compose_up(project).said
+    assert project.ctl("app", "rollback", "shop").said.count("files of your last deployment") == 1
+
+
+@pytest.mark.parametrize("directory", ["small", "large"])
+def test_a_kept_file_is_not_called_deleted_and_stays_named_after_an_older_clone(project, directory):
+    make_large(project)
+    assert compose_up(project).ok
+    project.stage.write(web(project), {f"/{directory}/{FILE}": "the app's"})
+    (project.home / directory / FILE).unlink()
+    assert "would delete" not in project.compose("up", "-d", "--dry-run").said
+    said = compose_up(project).said
+    assert "deleting" not in said
+    assert said.count(f"still has {FILE}") == 1
+    (project.home / directory / FILE).write_text("open")
+    assert compose_up(project).ok
+    project.stage.pause(10)
+    assert "still has" not in project.ctl("describe", "app", "shop").said
+    (project.home / directory / FILE).unlink()
+    assert compose_up(project).ok
+    assert is_named(project)
+    settle(project, "source", directory)
+    assert seen(project, directory) is None
+
+
+@pytest.mark.parametrize("through", variations([compose_up, client]))
+def test_a_sparse_checkout_is_not_told_to_delete_what_it_lacks(project, through):
+    assert through(project).ok
+    project.git("update-index", "--skip-worktree", f"small/{FILE}")
+    (project.home / "small" / FILE).unlink()
+    assert "volume settle" not in through(project).said
+    assert seen(project) == "open"
+    assert not is_named(project)

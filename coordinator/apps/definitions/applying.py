@@ -160,7 +160,9 @@ class Applying:
                 ]
             self._outcome.findings += found
             self._outcome.warnings += map(str, found)
-            self._outcome.warnings += mounted_files.not_rolled_back(self._request.content) if self._earlier else ()
+        if self._earlier is not None:
+            replaced = members.workloads_of(self._stage.before, self._metadata)
+            self._outcome.warnings += mounted_files.not_rolled_back(self._request.content, replaced)
 
     def _merged(self, asked: Metadata) -> Metadata:
         before = self._before.metadata if self._before else asked

@@ -90,12 +90,23 @@ async def findings(stage: Stage, records: Iterable[WorkloadRecord]) -> list[Find
     return list(dict.fromkeys(finding for found in await asyncio.gather(*asked) for finding in found))
 
 
-def not_rolled_back(content: pb.AppContent) -> Iterator[str]:
-    """Yields a warning for each mounted directory whose files the revision could not hold."""
+def not_rolled_back(content: pb.AppContent, replaced: Iterable[WorkloadRecord]) -> Iterator[str]:
+    """Yields a warning for each mounted directory whose files the revision, or the workloads it replaces, could not
+    hold."""
+    specs = [record.spec for record in replaced]
+    uncarried = {volume.persistent.name for spec in specs for volume in spec.volumes if volume.persistent}
+    uncarried -= {copy.volume for spec in specs for copy in copied_files(spec)}
     claims = [volume.persistent for resource in content.resources for volume in resource.workload.spec.volumes]
     for volume in (resource.volume.metadata for resource in content.resources):
         is_carried = any(claim.name == volume.name and claim.copy_from for claim in claims)
-        if volume.annotations.get(COMPOSE_CONTENT) in ("merged", "settings") and not is_carried:
+        if volume.annotations.get(COMPOSE_CONTENT) not in ("merged", "settings"):
+            continue
+        if is_carried and volume.name in uncarried:
+            yield (
+                f"volume/{volume.name} may keep files of your last deployment, because no revision has recorded "
+                "them; to get the earlier ones, deploy them with `compose up`"
+            )
+        elif not is_carried:
             yield (
                 f"volume/{volume.name} keeps the files of your last deployment, because this revision has no copy of "
                 "that directory; to get the earlier ones, deploy them with `compose up`"

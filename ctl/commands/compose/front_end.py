@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from cloudless.ctl.app import App
@@ -33,6 +33,7 @@ class Terminal(sequence.FrontEnd):
     import_data: bool | None = None
     read_with: str = ""
     registry_auth: bool | None = None
+    changes_files: bool = field(default=False, init=False)  # of a volume, which no change of a resource may show
 
     def prepare(self, read: Parsed, options: sequence.Options) -> Parsed:
         return sequence.prepare(self.app.fabric, read, options, self)
@@ -51,14 +52,14 @@ class Terminal(sequence.FrontEnd):
 
             registry_auth.offer(self.app, read, agreed=self.registry_auth, asks=self.offers_import)
         if options.dry_run:
-            _preview_uploads(self.app, read)
+            self.changes_files = _preview_uploads(self.app, read)
 
     def upload(self, read: Parsed) -> None:
         if read.uploads or self.offers_import or self.import_data:
             from cloudless.ctl.commands.compose import volume_uploads
 
             choice = volume_uploads.Choice(self.offers_import, self.import_data, self.read_with)
-            volume_uploads.upload_all(self.app, read, timeout_ms=self.timeout_ms, choice=choice)
+            self.changes_files = volume_uploads.upload_all(self.app, read, timeout_ms=self.timeout_ms, choice=choice)
 
     def mirrored(self, read: Parsed) -> list[str]:
         return [upload.volume for upload in read.uploads if upload.is_mirrored]
@@ -86,8 +87,9 @@ def preview(app: App, read: Parsed, settings: ComposeSettings) -> list[Finding]:
     return findings
 
 
-def _preview_uploads(app: App, read: Parsed) -> None:
-    if read.uploads:
-        from cloudless.ctl.commands.compose import volume_uploads
+def _preview_uploads(app: App, read: Parsed) -> bool:
+    if not read.uploads:
+        return False
+    from cloudless.ctl.commands.compose import volume_uploads
 
-        volume_uploads.preview(app, read)
+    return volume_uploads.preview(app, read)

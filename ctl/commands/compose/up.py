@@ -161,7 +161,7 @@ def up(
         if error.reason == "NodePortInUse" and "nodePort" in error.remedy:  # a Compose file has no such field
             error.remedy = "choose another published port"
         raise
-    _print_changes(app, answer, dry_run=dry_run, restarts=force_recreate and not dry_run)
+    _print_changes(app, answer, dry_run=dry_run, restarts=force_recreate and not dry_run, files=front_end.changes_files)
     for each in (each for each in answer.changes if (each.kind, each.changed) == ("ProxyConfig", "orphaned")):
         what = "the proxy is not in the project's files, and still applies; to remove it: add --remove-orphans"
         app.note(f"warning: proxyconfig/{each.name} is an orphan: {what}")
@@ -253,13 +253,14 @@ def restricted(
     return replace(read, manifests=tuple(replace(each, spec=startable(each.spec)) for each in read.manifests))
 
 
-def _print_changes(app: App, answer: app_pb2.ApplyAppResponse, *, dry_run: bool, restarts: bool) -> None:
+def _print_changes(app: App, answer: app_pb2.ApplyAppResponse, *, dry_run: bool, restarts: bool, files: bool) -> None:
     changes = [(change.kind, change.name, change.changed) for change in answer.changes]
     lines = list(change_lines(changes, verbose=app.settings.verbose))
     if not (lines or restarts):
         is_same = all(outcome in ("unchanged", "orphaned") for _, _, outcome in changes)
         orphans = [f"workload/{name}" for kind, name, outcome in changes if (kind, outcome) == ("Workload", "orphaned")]
-        line = f"app {answer.app.metadata.name} {'is unchanged' if is_same else 'configured'}"
+        state = "gets your changed files" if files else "is unchanged" if is_same else "configured"
+        line = f"app {answer.app.metadata.name} {state}"
         lines = [f"{line}; not in its files: {listed(orphans)}" if orphans else line]
     app.print_lines(f"{line} (dry run)" if dry_run else line for line in lines)
 

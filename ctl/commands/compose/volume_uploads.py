@@ -4,13 +4,14 @@ sends the changes of other directories each time. `apply` and `compose up` both 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, session_pb2, volume_pb2
+from cloudless.archive.digests import TOP
 from cloudless.core.syntax.labels import APP, COMPOSE_CONTENT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label
 from cloudless.ctl.app import App
@@ -48,8 +49,9 @@ class Choice:
     read_with: str = ""
 
 
-def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Choice()) -> None:
-    """Every question is asked before the first write. Raises CloudlessError."""
+def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Choice()) -> bool:
+    """Returns whether files changed in a volume that was in use. Asks every question before the first write. Raises
+    CloudlessError."""
     work = _Uploads(app, parsed, timeout_ms, choice)
     data = [each for each in parsed.uploads if each.holds is Holds.DATA and work.lacks_data(each)]
     decided = work.decide(data + work.docker_volumes())
@@ -60,10 +62,12 @@ def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Ch
         if each.holds is not Holds.DATA:
             work.send_changes(each)
     work.place_linked()
+    return work.has_changed_files
 
 
-def preview(app: App, parsed: Parsed) -> None:
-    """Names the files that `upload_all` would delete or replace. Changes nothing."""
+def preview(app: App, parsed: Parsed) -> bool:
+    """Names the files that `upload_all` would delete or replace, and returns whether it would change any."""
+    changes_files = False
     for each in (each for each in parsed.uploads if each.is_mirrored):
         target = Target(app, each.namespace, each.volume, timeout_ms=0)
         try:
@@ -71,14 +75,18 @@ def preview(app: App, parsed: Parsed) -> None:
                 continue
             listing = mirror.listing_of(each.directory, each.owner, each.unfetched)
             plan = mirror.plan(target, listing, each.directory, deletes=each.holds is Holds.SETTINGS)
+            deleted = mirror.deletable(target, plan.deleted, known_to_stay=differing(volume)[1])
         except CloudlessError as error:
             app.note(f"note: cannot tell which files volume/{each.volume} would lose: {error.message}")
             continue
-        if plan.deleted:
-            app.note(f"warning: would delete in volume/{each.volume}: {table.safe(listed(plan.deleted, _NAMED_MAX))}")
+        staying = {TOP, *plan.newly_kept, *differing(volume)[0]}
+        changes_files |= bool(deleted) or any(item.entry and name not in staying for name, item in plan.changes)
+        if deleted:
+            app.note(f"warning: would delete in volume/{each.volume}: {table.safe(listed(deleted, _NAMED_MAX))}")
         if plan.replaced and not each.is_small:  # else `deploy.mounted_files` names them
             app.note(f"note: would replace in volume/{each.volume}: {table.safe(listed(plan.replaced, _NAMED_MAX))}")
-        _note_differences(app, each, plan, [name for name in plan.missing if name not in plan.deleted])
+        _note_differences(app, each, plan, [name for name in plan.missing if name not in deleted])
+    return changes_files
 
 
 def _note_differences(app: App, upload: VolumeUpload, plan: mirror.Plan, left: Sequence[str]) -> None:
@@ -96,6 +104,7 @@ class _Uploads:
         self._docker = Docker(app, choice.read_with)
         self._unfinished: set[str] = set()  # volumes with an import that was begun
         self._placed: dict[tuple[str, str], str] = {}  # the node of each volume that this command has created
+        self.has_changed_files = False
 
     def _target(self, each: VolumeUpload) -> Target:
         return Target(self._app, each.namespace, each.volume, self._timeout_ms)
@@ -258,30 +267,36 @@ class _Uploads:
         plan = mirror.plan(
             target, listing, each.directory, deletes=each.holds is Holds.SETTINGS, asks_git=each.is_mirrored
         )
-        changes = self._undoable(each, plan)
-        if each.holds is Holds.UNRECORDED and not is_new:  # a database may be running, so it waits for `copyFrom`
-            return
-        changed, kept = mirror.send(target, changes)
+        changes, snapshot = self._undoable(each, plan)
+        changed = [name for name, _ in changes]  # any of them may be lost, unless the node says otherwise
+        try:
+            if each.holds is Holds.UNRECORDED and not is_new:  # a database may be running, so it waits for `copyFrom`
+                return
+            changed, kept = mirror.send(target, changes)
+        finally:
+            named = self._note_losses(each, plan, set(changed), snapshot)
+        self.has_changed_files |= bool(changed and volume.status.epoch)
         left = [name for name, has_left in kept.items() if has_left and name in plan.missing]
         if plan.missing or kept or any(differing(volume)):
             staying = [name for name in plan.missing if name not in changed and name not in left]
-            left += mirror.record(target, kept=list(kept), left=staying)
+            unapplied, left_before = (
+                [name for name in names if name in listing.unknown] for names in differing(volume)
+            )
+            left += mirror.record(target, kept=[*kept, *unapplied], left=staying + left_before)
         _note_differences(self._app, each, plan, left)
         if not each.is_small:  # else the translator has warned, and the workloads change
             transfer.note_left_out(self._app, listing.report)
             if changed and volume.status.epoch:
-                self._app.note(f"note: volume/{each.volume} follows your change of {table.safe(listed(changed))}")
+                if others := table.safe(listed([name for name in changed if name not in named])):
+                    self._app.note(f"note: volume/{each.volume} follows your change of {others}")
                 self._restart_users(each)
 
-    def _undoable(self, each: VolumeUpload, plan: mirror.Plan) -> list[tuple[str, mirror.Item]]:
-        """Names what the volume is about to lose, and keeps a copy of it. Returns the changes that may be made."""
+    def _undoable(self, each: VolumeUpload, plan: mirror.Plan) -> tuple[list[tuple[str, mirror.Item]], str]:
+        """Keeps a copy of what the volume may lose. Returns the changes that may be made, and the snapshot, if any."""
         target, lost = self._target(each), [*plan.deleted, *plan.replaced]
         deleted, replaced = (table.safe(listed(names, _NAMED_MAX)) for names in (plan.deleted, plan.replaced))
-        if not lost or (not (deleted and each.holds is Holds.SETTINGS) and self._is_in_revision(each, lost)):
-            if deleted:
-                undo = "`cloudlessctl app rollback` undoes that"
-                self._app.note(f"note: deleting from volume/{each.volume} what you deleted in git: {deleted}; {undo}")
-            return plan.changes
+        if not lost or (not (deleted and each.holds is Holds.SETTINGS) and self._carried(each).issuperset(lost)):
+            return plan.changes, ""
         try:
             snapshot = upload_snapshots.take(target, deletes=bool(deleted))
         except CloudlessError as error:
@@ -298,25 +313,37 @@ class _Uploads:
                 f"warning: volume/{each.volume} has no snapshot, so {' and '.join(effects)}: {error.message}"
             )
             staying = {name for name, item in plan.changes if item.entry is None}
-            return [change for change in plan.changes if change[0] not in staying]
-        if deleted and each.holds is not Holds.SETTINGS:
-            self._app.note(f"note: deleting from volume/{each.volume} what you deleted in git: {deleted}")
-        elif deleted:
-            self._app.note(f"warning: deleting from volume/{each.volume} what has left {each.source}: {deleted}")
-        if replaced:
-            self._app.note(f"note: replacing in volume/{each.volume}: {replaced}")
-        self._app.note(upload_snapshots.undo_hint(target, snapshot))
-        return plan.changes
+            return [change for change in plan.changes if change[0] not in staying], ""
+        return plan.changes, snapshot
 
-    def _is_in_revision(self, each: VolumeUpload, names: Collection[str]) -> bool:
-        """Whether the app's current revision has these files, so that `app rollback` brings them back."""
+    def _note_losses(self, upload: VolumeUpload, plan: mirror.Plan, changed: set[str], snapshot: str) -> set[str]:
+        """Names and returns the files that the node has deleted or replaced, and says how to get them back."""
+        gone = [name for name in plan.deleted if name in changed]
+        overwritten = [name for name in plan.replaced if name in changed and snapshot]
+        deleted, replaced = (table.safe(listed(names, _NAMED_MAX)) for names in (gone, overwritten))
+        if deleted and upload.holds is not Holds.SETTINGS:
+            undo = "" if snapshot else "; `cloudlessctl app rollback` undoes that"
+            self._app.note(f"note: deleting from volume/{upload.volume} what you deleted in git: {deleted}{undo}")
+        elif deleted:
+            self._app.note(f"warning: deleting from volume/{upload.volume} what has left {upload.source}: {deleted}")
+        if replaced:
+            self._app.note(f"note: replacing in volume/{upload.volume}: {replaced}")
+        if snapshot and (deleted or replaced):
+            # After a restore, the workloads would copy the files that they carry again, and delete those they list.
+            is_repeated = upload.is_small and (replaced or self._carried(upload).intersection(gone))
+            hint = upload_snapshots.redeploy_hint if is_repeated else upload_snapshots.undo_hint
+            self._app.note(hint(self._target(upload), snapshot))
+        return {*gone, *overwritten}
+
+    def _carried(self, each: VolumeUpload) -> set[str]:
+        """Returns the files that the app's current revision has, and that `app rollback` therefore brings back."""
         carried = set[str]()
         for workload in list_workloads(self._app, each.namespace) if each.is_small else ():
             volumes = workload.spec.volumes if APP in workload.metadata.labels else ()
             seeds = {one.persistent.copy_from for one in volumes if one.persistent.name == each.volume}
             for files in (one.projected for one in volumes if one.name in seeds):
                 carried.update(item.path for source in (*files.config_maps, *files.secrets) for item in source.items)
-        return carried.issuperset(names)
+        return carried
 
     def _restart_users(self, each: VolumeUpload) -> None:
         """Unlike a new rollout, this keeps their images."""

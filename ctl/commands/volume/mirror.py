@@ -129,9 +129,9 @@ def plan(target: Target, listing: Listing, directory: Path, *, deletes: bool, as
     """Changes nothing. Raises CloudlessError."""
     call = transfer.CopyCall(target.app, target.start(mirror={}))
     copied = json.loads(target.repeated(lambda: b"".join(call.received())))
-    missing = sorted(name for name in listing.gone(copied) if copied[name] != digests.DIRECTORY)
-    if deletes and missing:
+    if listing.gone(copied):
         listing.unknown |= git_history.outside_checkout(directory)
+    missing = sorted(name for name in listing.gone(copied) if copied[name] != digests.DIRECTORY)
     in_git = set(git_history.deleted_in_git(directory, missing) if asks_git else ())
     for name in list(in_git):  # a directory that has become a file goes too, if it is empty by then
         parents = [str(parent) for parent in Path(name).parents[:-1]]
@@ -154,6 +154,14 @@ def plan(target: Target, listing: Listing, directory: Path, *, deletes: bool, as
         if report is not None:
             newly_kept += report.compared.newly_kept if report.compared.knows_news else report.compared.kept
     return Plan(changes, deleted, replaced, newly_kept, missing)
+
+
+def deletable(target: Target, names: Sequence[str], *, known_to_stay: Collection[str]) -> list[str]:
+    """Returns those of the files that the node does not say it would keep. Changes nothing. Raises CloudlessError."""
+    start = target.start(compare={"deleted": names[:_BATCH_ENTRIES]})
+    report = target.repeated(partial(transfer.query, target.app, start)) if names else None
+    staying = {*known_to_stay, *(report.compared.newly_left if report else ())}
+    return [name for name in names if name not in staying]
 
 
 def record(target: Target, *, kept: Sequence[str], left: Sequence[str]) -> list[str]:

@@ -81,6 +81,12 @@ def restore(
     """
     kind, snapshot = volume_pb2.TRANSFER_KIND_RESTORE, snapshot.removeprefix("volumesnapshot/")
     request = pb.TransferVolumeRequest(name=name, kind=kind, to_node=to, snapshot=snapshot, allow_wider=allow_wider)
+    claims = (volume.persistent for workload in list_workloads(app, app.namespace) for volume in workload.spec.volumes)
+    if any(claim.name == name and claim.copy_from for claim in claims):
+        app.note(
+            f"warning: the deployed files of volume/{name} are copied into it again, so a restore may not undo your "
+            "edits and deletions; for that, deploy the earlier files, or use `cloudlessctl app rollback`"
+        )
     run(app, [request], confirmed=yes, wait=wait, timeout=timeout, format=format)
 
 

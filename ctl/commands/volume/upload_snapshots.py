@@ -28,3 +28,10 @@ def undo_hint(target: Target, snapshot: str) -> str:
         f"hint: to undo that: cloudlessctl -n {target.namespace} volume restore {target.name} {snapshot}; "
         "for single files, use `volume clone` and `cp`"
     )
+
+
+def redeploy_hint(target: Target, snapshot: str) -> str:
+    return (
+        "hint: to undo that, deploy the earlier files again; to fetch one: "
+        f"cloudlessctl -n {target.namespace} cp snapshot/{snapshot}:/PATH ."
+    )

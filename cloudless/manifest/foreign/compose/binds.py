@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from cloudless.core.copied_files import deletion_annotation
+from cloudless.core.copied_files import SPARSE, deletion_annotation
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT, COMPOSE_INCOMPLETE
 from cloudless.manifest.foreign.compose import (
     contents,
@@ -306,6 +306,9 @@ def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, 
     is_carried = content.files is not None and holds is not Holds.DATA and not place.is_file
     if is_carried and (deleted := contents.deleted_files(project, place.path, content, volume=name)) is not None:
         set_entry(mounter.target, "spec.replicaAnnotations", *deletion_annotation(volume, deleted), mount.at)
+    outside_checkout = project.workstation.outside_checkout if project.workstation else None
+    if is_carried and outside_checkout and outside_checkout(place.path):
+        set_entry(mounter.target, "spec.replicaAnnotations", SPARSE + volume, "true", mount.at)
 
 
 def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds) -> None:
