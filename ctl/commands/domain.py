@@ -99,7 +99,7 @@ def add(
     # The trial comes first, so that a refusal of either the domain or the CA changes nothing.
     answer = _put(app, request)
     if answer.guessed:
-        _confirm_guess(app, host, answer, asks=not dry_run and format == "table" and _is_terminal())
+        _confirm_guess(app, request, answer, asks=not dry_run and format == "table" and _is_terminal())
         request.service, request.port = answer.service, answer.port
     if chooses_ca := bool(agree_to_terms or directory or ca_file) and not dry_run:
         https.choose(app, agree_to_terms=agree_to_terms, directory=directory, ca_file=ca_file)
@@ -137,12 +137,13 @@ def _put(app: App, request: pb.PutDomainRequest) -> pb.PutDomainResponse:
         raise
 
 
-def _confirm_guess(app: App, host: str, trial: pb.PutDomainResponse, *, asks: bool) -> None:
-    guess = f"{table.safe(host)} will lead to service {trial.service}, port {trial.port}"
+def _confirm_guess(app: App, request: pb.PutDomainRequest, trial: pb.PutDomainResponse, *, asks: bool) -> None:
+    guess = f"{table.safe(request.host)} will lead to service {trial.service}, port {trial.port}"
+    flags = "--port" if request.service else "--service and --port"
     if not asks:
-        app.note(f"note: {guess}; --service and --port choose another")
+        app.note(f"note: {guess}; to choose another, add {flags}")
     elif not questions.agrees(app, f"{guess}, and be open to {trial.exposures[0].open_to}. Type yes to publish it."):
-        raise FailedPrecondition("nothing was published", reason="NotConfirmed", remedy="add --service and --port")
+        raise FailedPrecondition("nothing was published", reason="NotConfirmed", remedy=f"add {flags}")
 
 
 def _name_the_others(app: App, request: pb.PutDomainRequest, answer: pb.PutDomainResponse) -> None:

@@ -26,6 +26,13 @@ def leads_to(way: pb.Exposure) -> str:
     return f"service {way.service}" if way.service and way.type == "route" else way.target or "-"
 
 
+def _target(way: pb.Exposure) -> str:
+    """Names resources, as released scripts expect, and as the list of a whole fabric needs."""
+    if way.outage:
+        return f"{way.target} (no answer: {way.outage})"
+    return way.target or leads_to(way)
+
+
 @command("exposure")
 def exposure(
     app: App,
@@ -49,7 +56,7 @@ def exposure(
     answer = rpc.ListExposures(app.client, request)
     public = [each for each in answer.exposures if each.audience_kind == "anyone"]
     shown = public if anyone else [*answer.exposures, *answer.remembered]
-    rows = [(e.open_to, e.type, e.address, leads_to(e), e.app or "-", e.namespace) for e in shown]
+    rows = [(e.open_to, e.type, e.address, _target(e), e.app or "-", e.namespace) for e in shown]
     empty = "nothing is open to anyone" if anyone else "no route, published port or public bucket was found"
     formats.print_list(app, format, map(formats.plain, shown), _HEADER, rows, empty=empty)
     if answer.omitted:

@@ -39,7 +39,7 @@ class FileNames:
                 self._names.setdefault(("service", name), f"service {service}")
 
     def learn_volumes(self, model: ComposeModel) -> None:
-        """Learns the project's named volumes, and those that hold a local directory such as ./data."""
+        """Learns the project's named volumes, and those that hold a local directory or file such as ./data."""
         from cloudless.manifest.foreign.compose.binds import volume_name
 
         for key, volume in model.section("volumes").items():
@@ -47,8 +47,9 @@ class FileNames:
         for service in model.services.values():
             for mount in mounts if isinstance(mounts := service.get("volumes"), list) else ():
                 source = str(mount.get("source") if isinstance(mount, dict) else mount).partition(":")[0]
-                if source.startswith((".", "~")):
-                    self._names["volume", volume_name(model.name, os.path.normpath(source))] = f"volume {source}"
+                for is_file in (False, True) if source.startswith((".", "~")) else ():
+                    name = volume_name(model.name, os.path.normpath(source), is_file=is_file)
+                    self._names["volume", name] = f"volume {source}"
 
     def reworded(self, text: str) -> str:
         """A command in the text keeps the names of resources, which it needs."""

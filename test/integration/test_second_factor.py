@@ -64,7 +64,7 @@ async def test_the_cli_enrols_logs_in_and_disables(w: World, tmp_path: Path) -> 
     assert await w.refusal("WhoAmI", earlier) == "TokenUnknown"
     assert "a password alone" not in (await w.ctl("doctor")).out
 
-    assert "no code was given" in (await w.ctl("login", stdin=PASSWORD, file=anns)).err
+    assert "no code from your authenticator app was given" in (await w.ctl("login", stdin=PASSWORD, file=anns)).err
     assert (await w.ctl("login", stdin=f"{PASSWORD}\n{w.code(KEY)}\n", file=anns)).code == 0
     new_codes = (await w.ctl("user 2fa recovery-codes", stdin=f"{PASSWORD}\n{codes[0]}\n", file=anns)).out.split()
     assert await w.refusal("LogInWithPassword", "", **ANN, code=codes[1]) == totp.CODE_REFUSED

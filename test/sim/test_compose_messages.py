@@ -171,7 +171,10 @@ def test_what_was_taken_down_on_purpose_is_no_problem(shop):
     assert "domain shop.example.org is kept with its audience" in said
     assert "volume rows is kept" in said
     assert "warning" not in said
-    assert "Running: taken down: db, web" in shop.ctl("describe app shop")
+    described = shop.ctl("describe app shop")
+    assert "Running: taken down: db, web" in described
+    assert ("workload/shop-web (not deployed)" in described, "workload/shop-worker\n" in described) == (True, True)
+    assert "service/shop-worker (not" not in described
     for step in ("--profile * down", "up -d db"):
         assert "ServiceMissing" not in problems_of_routes(shop)
         shop.compose(step)

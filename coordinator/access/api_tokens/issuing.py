@@ -32,7 +32,7 @@ from cloudless.errors import Unauthenticated
 from cloudless.identity.spiffe import USER
 
 PREFIX: Final = "clt_"
-_NEW_ONE: Final = "create a new one with `cloudlessctl user token create`, or log in again"
+_NEW_ONE: Final = "log in again, or create a new token with `cloudlessctl user token create`"
 
 
 async def issue(
@@ -79,7 +79,8 @@ def verify(state: State, text: str, now_ms: int) -> Principal:
     secret, in_session, logouts = secret.partition(".")
     token = find(state, token_id)
     if token is None or not hmac.compare_digest(token.secret_sha256, _sha256(secret)):
-        raise Unauthenticated("the API token is unknown, revoked or expired", reason="TokenUnknown", remedy=_NEW_ONE)
+        message = "your login has ended, or the API token is unknown, revoked or expired"
+        raise Unauthenticated(message, reason="TokenUnknown", remedy=_NEW_ONE)
     if not is_usable(state, token, now_ms):
         note_for_audit(actor=token.owner, token_id=token.id)
     if token.expires_at_ms <= now_ms:

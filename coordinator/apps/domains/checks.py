@@ -86,7 +86,8 @@ def of_statuses(
         message = f"it has replicas only on {listed(away)}, which the coordinator does not reach"
         yield Check("Backend", WARNING, message, f"cloudlessctl describe node {away[0]}")
     elif idle and not of_backend:
-        yield Check("Backend", WARNING, f"it is not checked, because {idle}", "wake or start the app, and check again")
+        step = "a visit wakes it" if idle.endswith("sleeps") else "start it"
+        yield Check("Backend", WARNING, f"it is not checked, because {idle}", f"{step}; then check again")
     else:
         yield _check("Backend", of_backend, "it is ready")
 

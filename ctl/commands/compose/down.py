@@ -159,7 +159,7 @@ def _note_what_remains(app: App, project: Project, unselected: Sequence[Any]) ->
     domains = {way.host: way.taken_down for way in ways_in(app, *project.key) if way.domain and way.taken_down}
     for host, service in domains.items():
         until = f"`{project.command_to_start(service)}`"
-        app.note(f"domain {host} is kept with its audience, and gets no answer until {until}")
+        app.note(f"domain {host} is kept with its audience, and answers 503 until {until}")
 
 
 def _volumes(

@@ -35,7 +35,8 @@ def send(app: App, call: Callable[[Any], Response], request: Any, *, name: str) 
         if reason in (totp.SETUP_NEEDED, totp.NEW_KEY_REFUSED):
             request.new_key_code = read_first_code()
         else:
-            request.code = passwords.read("Code from your authenticator app, or a recovery code: ", what="code")
+            prompt = "Code from your authenticator app, or a recovery code: "
+            request.code = passwords.read(prompt, what="code from your authenticator app")
 
 
 def show_new_key(app: App, name: str) -> str:
@@ -51,7 +52,7 @@ def show_new_key(app: App, name: str) -> str:
 
 
 def read_first_code() -> str:
-    return passwords.read("Code that the app shows for the new key: ", what="code")
+    return passwords.read("Code that the app shows for the new key: ", what="code for the new key")
 
 
 def show_recovery_codes(app: App, codes: Sequence[str]) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import app_pb2
@@ -87,6 +87,12 @@ def _several_writers(app: App, item: Any) -> list[str]:
     return [f"{problem.reason}: {problem.cause}; {problem.next_step}" for problem in problems]
 
 
+def _member(member: Any, present: Container[tuple[str, str]]) -> str:
+    """The revision still lists what `compose down` has removed."""
+    is_gone = member.kind in ("Workload", "Service") and (member.kind, member.name) not in present
+    return f"{member.kind.lower()}/{member.name}{' (not deployed)' if is_gone else ''}"
+
+
 def _describe(app: App, item: Any) -> Iterator[str]:
     from cloudless.ctl.resources.app.audiences import audience_lines
     from cloudless.ctl.resources.app.git import git_lines
@@ -106,8 +112,14 @@ def _describe(app: App, item: Any) -> Iterator[str]:
     ways = audience_lines(app, item.metadata.namespace, item.metadata.name, with_outages=True)
     yield from block("Ways in", [names.reworded(line) for line in ways])
     yield from _traffic(app, item)
-    yield from block("Resources", [f"{each.kind.lower()}/{each.name}" for each in revision.members])
-    yield from block("Images", rows(("IMAGE", "DIGEST"), sorted(revision.images.items())))
+    present = {
+        (kind, record.metadata.name)
+        for kind in ("Workload", "Service")
+        for record in app.fabric.listed(kind, [(item.metadata.namespace, "")], f"{APP_LABEL}={item.metadata.name}")
+    }
+    yield from block("Resources", [_member(member, present) for member in revision.members])
+    if revision.images:  # it has only those whose digest is known
+        yield from block("Images", rows(("IMAGE", "DIGEST"), sorted(revision.images.items())))
     yield from updates.update_lines(item, app.clock.now_ms())
     yield from block("Revisions", rows(HISTORY_HEADINGS, history_rows(item, app.clock.now_ms())))
 
