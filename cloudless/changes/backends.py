@@ -106,12 +106,10 @@ def _dead_end(state: Stored, key: Key, port: str) -> str:
         return f"{service} has no TCP port {port}" if port else f"{service} does not have exactly one TCP port"
     if any(part.addresses or part.selector.keys() & ORDINAL_LABELS for part in service.spec.parts):
         return ""  # a workload's spec does not show these endpoints
-    specs = (workload.spec for workload in behind(state, service))
-    return (
-        ""
-        if any(spec.replicas or spec.type is not WorkloadType.SERVICE for spec in specs)
-        else f"{service} has no replicas"
-    )
+    specs = [workload.spec for workload in behind(state, service)]
+    if any(spec.replicas or spec.type is not WorkloadType.SERVICE for spec in specs):
+        return ""
+    return f"{service} has no replicas" if specs else f"{service} selects no workload"
 
 
 def services_reach(state: Stored, around: Collection[Key]) -> Iterator[Breach]:

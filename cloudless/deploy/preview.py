@@ -112,7 +112,9 @@ def _stored(kind: str, record: Any | None) -> Resource | None:
 
         return Resource(kind, metadata, from_proto(record.spec, HostAudienceSpec))
     spec = from_proto(record.spec, field_types(CLASSES[kind])["spec"])
-    return Resource(kind, metadata, spec, kind == "Volume" and not record.updated_at_ms)
+    if kind == "Volume":
+        return Resource(kind, metadata, spec, not record.updated_at_ms, origin=record.status.origin_volume)
+    return Resource(kind, metadata, spec)
 
 
 def key_of(document: Document) -> Key:

@@ -352,3 +352,12 @@ async def test_a_restriction_in_the_files_does_not_hide_one_that_was_set_by_hand
     await user.fabric.ctl("domain", "add", "shop", host, "--no-wait", "--network", "10.0.0.0/8")
     said = await user.compose_up(text.replace("expose: [80]", "ports: ['8080:80']"))
     assert (said.is_applied, f"although {host} admits" in said.text) == (False, True), said.text
+
+
+async def test_an_app_is_not_called_ready_while_its_domain_has_no_service(user, monkeypatch):
+    monkeypatch.setattr("cloudless.ctl.resources.workload.wait.available", lambda *_, **__: None)
+    await user.compose_up(SITE.replace("web: {image: 'web:1', expose: [80]}", "old: {image: 'old:1'}"))
+    await user.fabric.ctl("compose", "-f", user.write(SITE), "up", "-d", "--remove-orphans")
+    await add_domain(user)
+    said = await user.fabric.ctl("app", "rollback", "shop")
+    assert ("its site does not answer" in said, "is ready" in said) == (True, False), said

@@ -357,7 +357,8 @@ def test_only_an_administrator_controls_the_host_of_the_console(world, tmp_path)
         ("console", {"rules": [rule("console")]}, "needs role admin"),
         ("beside", {"rules": [rule("console", "/app")]}, "cannot share the host"),
     ):
-        done = ctl("--config", context, "apply", "-f", "-", stdin=document("Ingress", name, **spec), check=False)
+        apply = ("--config", context, "apply", "--allow-wider", "-f", "-")  # the service has a login elsewhere
+        done = ctl(*apply, stdin=document("Ingress", name, **spec), check=False)
         assert refusal in done.stderr
     assert "needs role admin" in ctl("--config", context, "delete", "ingress", "console", check=False).stderr
 

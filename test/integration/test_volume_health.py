@@ -53,7 +53,7 @@ def ext4_error(data: Path) -> None:
 async def fail_and_recover(store: WatchedStore, data: Path, fail: Callable[[Path], None]) -> StoredVolume:
     with (data / "rows").open("rb"):  # as a container holds it
         fail(data)
-        found = await scan_until(store, lambda each: each.error)
+        found = await scan_until(store, lambda each: each.error == health.FAILED)
         assert found.absent, "its replicas must stop"
     return await scan_until(store, lambda each: each.error != health.FAILED)
 

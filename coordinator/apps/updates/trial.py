@@ -49,10 +49,14 @@ def on_trial(before: State, revision: AppRevision, records: list[WorkloadRecord]
 def last_verdict(state: State, app: App) -> Iterator[JudgeAppRevision]:
     """For a revision that is replaced or taken down before its trial has ended."""
     if app.current.outcome == VERIFYING:
-        records = (each for each in workloads_of(state, app.metadata) if each.metadata.name in app.current.watched)
+        records = [each for each in workloads_of(state, app.metadata) if each.metadata.name in app.current.watched]
         failures = ((each.metadata.name, _failure_as_applied(state, app, each)) for each in records)
         name, why = next((each for each in failures if each[1]), ("", ""))
-        yield _judged(app, FAILED, f"workload {name}: {why}") if why else _judged(app, "")
+        failure = why and f"workload {name}: {why}"
+        if not why and all(health.finding_of(state, record, "") is None for record in records):
+            asked = state, app.metadata.namespace, app.current.watched_routes
+            failure = routes.dead_end(*asked) or routes.outage(*asked)
+        yield _judged(app, FAILED if failure else "", failure)
 
 
 def first_starts(before: State, after: State, app: App, records: Iterable[WorkloadRecord]) -> list[AdvancePreparation]:

@@ -9,7 +9,7 @@ from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.changes import reach
-from cloudless.changes.change import Change
+from cloudless.changes.change import Change, Intent
 from cloudless.changes.finding import Finding
 from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.state import State
@@ -18,7 +18,7 @@ from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default,
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
-from cloudless.coordinator.rpc.review import accepted, intent_of, report
+from cloudless.coordinator.rpc.review import accepted, report
 from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.coordinator.volumes.core.transfers import shown, undecided
 from cloudless.coordinator.volumes.snapshots import rules, starts
@@ -57,7 +57,8 @@ def _reach_findings(state: State, request: pb.TransferVolumeRequest) -> Iterable
         (stored.get(("Workload", namespace, user.metadata.name)) for user in mounting(state, namespace, request.name)),
     )
     written = {resource.key: resource for resource in (volume._replace(origin=snapshot.spec.volume), *users)}
-    return reach.findings(Change(stored, written, intent_of(request)))
+    # As with whole files, the planner sees all of the change, so it need not assume that the user stated the guard.
+    return reach.findings(Change(stored, written, Intent(from_files=True, accepts_reach=request.allow_wider)))
 
 
 def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> StartVolumeTransfer:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.changes.finding import Finding, other_warnings
+from cloudless.core.syntax.labels import APP
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.app.resource import current
@@ -62,7 +63,8 @@ def await_workloads(app: App, item: Any, *, timeout_ms: int) -> None:
 
     if keys:
         waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda _: None, check=report_obstacle)
-    if routed := [(item.metadata.namespace, each.name) for each in current(item).members if each.kind == "Ingress"]:
+    ingresses = app.fabric.listed("Ingress", [(item.metadata.namespace, "")], f"{APP}={item.metadata.name}")
+    if routed := [(ingress.metadata.namespace, ingress.metadata.name) for ingress in ingresses]:
         from cloudless.ctl.resources.ingress import wait as serving
 
         if serving.failing(app, routed, timeout_ms=timeout_ms):

@@ -65,7 +65,7 @@ def require_backends(app: App, name: str, *, timeout_ms: int) -> None:
 
 def answers(ingress: ingress_pb2.Ingress) -> bool:
     return not any(
-        each.reason == PENDING or (each.reason in (FAILING, "RouteRejected") and not each.warning)
+        each.reason == PENDING or (each.reason in (*_NO_ANSWER, "NoReadyReplica", "RouteRejected") and not each.warning)
         for each in ingress.status.problems
     )
 

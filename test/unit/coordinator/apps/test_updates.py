@@ -15,7 +15,7 @@ from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteA
 from cloudless.coordinator.apps.updates import advancing, starting
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.plan import Answer, plan, question_of
-from cloudless.coordinator.apps.updates.trial import Trial
+from cloudless.coordinator.apps.updates.trial import Trial, last_verdict
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.liveness import RETURN_MS_MIN
 from cloudless.coordinator.network.ingress.backends import Backends
@@ -264,6 +264,14 @@ def test_a_revision_fails_if_its_route_gets_no_answer_until_the_timeout(monkeypa
     assert verdict_after(shop, trial, TIMEOUT_MS - 1) is None
     verdict = verdict_after(shop, trial, 1)
     assert (verdict.outcome, verdict.failure, trial.is_intended) == ("Failed", "port 80 refuses connections", False)
+
+
+def test_a_revision_that_is_replaced_while_its_route_gets_no_answer_has_failed(monkeypatch):
+    shop, _ = routed_shop()
+    app = replace(shop.app, history=(*shop.app.history[:-1], replace(shop.app.current, outcome="Verifying")))
+    assert [verdict.outcome for verdict in last_verdict(shop.state, app)] == [""]
+    monkeypatch.setattr(Backends, "outage", lambda *_: "port 80 refuses connections")
+    assert [verdict.outcome for verdict in last_verdict(shop.state, app)] == ["Failed"]
 
 
 def test_an_outage_of_the_coordinators_does_not_use_up_the_timeout():
