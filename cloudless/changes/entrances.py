@@ -38,8 +38,20 @@ def _routes(ingress: Resource | None) -> set[tuple[str, str, str]]:
     return {(route.host, route.path, route.service) for route in routes_of(ingress.spec)} if ingress else set()
 
 
+def deselected(change: Change) -> Iterator[tuple[Resource, Resource]]:
+    """Yields each service that selects the new version of a workload, and no longer the previous one, with that one."""
+    for old, new in change.replaced("Service"):
+        if new is not None and old.spec.parts != new.spec.parts:
+            lost = set(map(str, behind(change.before, old))) - set(map(str, behind(change.before, new)))
+            found = (change.before.get(workload.key) for workload in behind(change.result, new))
+            yield from ((new, workload) for workload in found if workload is not None and str(workload) in lost)
+
+
 def findings(change: Change) -> Iterator[Finding]:
     """As when one edit gives a database its password and its port."""
+    for service, workload in deselected(change) if change.intent.app is None else ():
+        message = f"{service} stops reaching the running version of {workload}, even if the new one cannot start"
+        yield service.finding(Reason.AHEAD_OF_IMAGE, message, "`app apply` checks that first")
     changed = {
         old.key: old
         for old, new in change.replaced("Workload")

@@ -187,6 +187,7 @@ def findings(change: Change) -> Iterator[Finding]:
             yield old.finding(Reason.PROTECTION_REDUCED, f"{old} loses protection: {listed(effects)}", remedy)
         is_deployed = intent.app is not None or not (intent.is_edit or old.app)
         is_recorded = new is not None and DECLARED in new.metadata.annotations and (new != old or intent.is_rollback)
+        is_deployed &= DOMAIN not in old.metadata.annotations  # a domain is in no files
         if is_deployed and is_recorded and (kept := (settings(new).keys() & settings(old).keys()) - _declared(new)):
             message = f"{old} keeps {listed(sorted(kept))}, which this version of its source does not set"
             remedy = f"to change that: cloudlessctl -n {old.metadata.namespace} edit {old}"

@@ -122,6 +122,10 @@ def _finding(key: Key, writers: list[Resource]) -> Finding:
         else f"the volume the annotation `{WRITERS}: many`"
     )
     allow = f"the service `x-cloudless: {{volumes: {{{paths[0]}: {{writers: many}}}}}}`" if paths else allow
-    step = "remove one of them (to stop it is not enough)" if others else "keep one replica"
+    step = (
+        "remove one of them (to stop it is not enough)"
+        if others
+        else "keep one replica, also as the maximum of an autoscaler"
+    )
     remedy = f"{step}; or if the program is made for several writers, give {allow}"
     return Finding(Reason.DATA_SHARED.value, Level.WARNING.value, *key, message, remedy)

@@ -149,7 +149,7 @@ async def test_a_domain_follows_a_renamed_service(user, entry, port):
     await add_domain(user, "--service", "web", "--port", port)
     said = await getattr(user, entry)(RENAMED)
     assert (said.is_applied, "a.example now leads to" in said.text, DEAD in said.text) == (True, True, False), said.text
-    assert backend(user) == ("shop-site", port, 1)
+    assert ("keeps login" in said.text, backend(user)) == (False, ("shop-site", port, 1))
     await user.fabric.ctl("app", "rollback", "shop", "--no-wait")
     assert backend(user) == ("shop-web", port, 1)
 

@@ -69,3 +69,32 @@ def test_a_domain_stays_with_an_orphan_whose_successor_cannot_start(project):
     file.write_text((text % ", mem_reservation: 900G").replace("  web:", "  site:"))
     assert "stays at its revision" in project.ctl("compose", "-f", str(file), "up", "-d").said
     assert "shop-web" in project.ctl("exposure", "-o", "json").said
+
+
+RELABELLED = """apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: LABEL}}
+  template:
+    metadata: {labels: {app: LABEL}}
+    spec: {containers: [{name: a, image: 'registry.test/web:1', resources: {requests: {memory: MEMORY}}}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {selector: {app: LABEL}, ports: [{port: 80}]}
+"""
+
+
+@pytest.mark.parametrize(
+    ("words", "said"), [(["app", "apply", "shop"], "stays at its revision"), (["apply"], "stops reaching")]
+)
+def test_a_selector_does_not_leave_it_in_silence_for_a_version_that_cannot_start(project, words, said):
+    project.stage.publish(WEB, "1", 1)
+    file = project.home / "site.yaml"
+    file.write_text(RELABELLED.replace("LABEL", "one").replace("MEMORY", "16Mi"))
+    assert project.ctl(*words, "-f", str(file)).ok
+    project.stage.pause(30)
+    file.write_text(RELABELLED.replace("LABEL", "two").replace("MEMORY", "900Gi"))
+    assert said in project.ctl(*words, "-f", str(file)).said

@@ -121,6 +121,7 @@ class AppUpdate:
     retries: int = 0
     replica: str = ""
     undoes_revision: Annotated[int, Since(18)] = 0
+    watched_routes: Annotated[tuple[str, ...], Since(19)] = ()
 
 
 @quick_frozen

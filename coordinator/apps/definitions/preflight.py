@@ -13,7 +13,7 @@ from typing import Final
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.changes.backends import services_of
 from cloudless.changes.change import Change
-from cloudless.changes.entrances import new_entrances
+from cloudless.changes.entrances import deselected, new_entrances
 from cloudless.coordinator.apps.core.members import Name, workloads_of
 from cloudless.coordinator.apps.definitions.resources import shown
 from cloudless.coordinator.core.state import State
@@ -124,8 +124,11 @@ def _inherits_route(change: Change, namespace: str, name: str) -> bool:
 def _refuse_entrances(
     stage: Stage, app: Metadata, before: Mapping[str, WorkloadRecord], after: Mapping[str, WorkloadRecord]
 ) -> None:
-    """The previous version would get the ports and routes that were meant for one that is known not to start."""
-    for name in sorted({each.workload[2] for each in new_entrances(stage.change)} & before.keys() & after.keys()):
+    """The previous version would get the ports and routes that were meant for one that is known not to start, or lose
+    its own to that one."""
+    change = stage.change
+    names = {each.workload[2] for each in new_entrances(change)} | {old.metadata.name for _, old in deselected(change)}
+    for name in sorted(names & before.keys() & after.keys()):
         pending, running = before[name].preparation, running_generation(stage.before, before[name])
         if not running or (running == after[name].generation and pending is None):
             continue

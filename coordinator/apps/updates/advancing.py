@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.coordinator.apps.updates import health, reverting, starting, volumes
+from cloudless.coordinator.apps.updates import health, reverting, routes, starting, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.health import Finding
 from cloudless.coordinator.apps.updates.verdict import judge
@@ -15,6 +15,7 @@ from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.records.runs import is_unfinished
 from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.app.updates import TIMEOUT_MS
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase
 
@@ -188,6 +189,14 @@ def _roll_out(draft: Draft) -> None:
     draft.enter(Phase.VERIFYING, revision=draft.app.current.number + 1)
 
 
+def _late_answer(draft: Draft, outage: str, *, leading_since_ms: int) -> Finding | None:
+    """Returns None until the timeout, because a program may need long before it listens."""
+    draft.wait(outage[:TEXT_MAX])
+    end_ms = max(draft.phase_began_ms(), leading_since_ms) + (draft.policy.timeout_ms or TIMEOUT_MS)
+    name = next((workload.name for workload in draft.update.workloads if workload.images), "")
+    return Finding(name, outage) if draft.deadlines.passed(end_ms) else None
+
+
 def _verify(draft: Draft, leading_since_ms: int) -> None:
     update, new = draft.update, _new_digests(draft)
     # A workload that was unhealthy before, and keeps its image, is not the update's concern.
@@ -195,6 +204,8 @@ def _verify(draft: Draft, leading_since_ms: int) -> None:
         each for each in update.workloads if each.condition != health.STOPPED and (each.condition or each.images)
     ]
     healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
+    if healthy and (outage := routes.outage(draft.state, draft.namespace, update.watched_routes)):
+        healthy, failure = False, _late_answer(draft, outage, leading_since_ms=leading_since_ms)
     for each in update.workloads:
         if each.name in draft.records and _deviates(draft, each.name, {tag: new[tag] for tag in each.images}):
             failure = Finding(each.name, "no longer has its new image, as after a rollback of its own")

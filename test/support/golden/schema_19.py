@@ -8,6 +8,7 @@ from cloudless.coordinator.access.api_tokens.state import ApiToken
 from cloudless.coordinator.apps.core.audiences import SetHostAudience
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.apps.git.state import RecordAppGit
+from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.network.acme.state import SetAcmeAgreement
 from cloudless.coordinator.network.certificates.state import PutHostCertificate
@@ -25,6 +26,7 @@ from cloudless.exposure.hosts import HostAudienceSpec, HostGuard, KnownBypass
 from cloudless.exposure.networks import ALL
 from cloudless.resources.app.git import AppGitState
 from cloudless.resources.app.model import AppRevision
+from cloudless.resources.app.updates import AppUpdate, AppUpdateState
 from cloudless.resources.ingress.model import IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.testing.golden.workflow_formats import BATCH_WITH_VIEW
@@ -81,3 +83,5 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, PutApp(s.Metadata("site", "shop"))
     yield admin, AddAppRevision("shop", "site", AppRevision(1, watched_routes=("web",)))
     yield admin, RecordAppGit("shop", "site", AppGitState(), AppGitState(effects=("it opens a port",)))  # refused
+    routed = AppUpdateState((AppUpdate(1, watched_routes=("web",)),))
+    yield admin, AdvanceAppUpdate("shop", "site", 10**6, routed)

@@ -274,6 +274,17 @@ def test_a_revision_that_is_replaced_while_its_route_gets_no_answer_has_failed(m
     assert [verdict.outcome for verdict in last_verdict(shop.state, app)] == ["Failed"]
 
 
+@pytest.mark.parametrize(("did_answer", "phase"), [(True, Phase.ROLLED_BACK), (False, Phase.SUCCEEDED)])
+def test_an_update_is_undone_if_a_route_that_answered_gets_no_answer(monkeypatch, did_answer, phase):
+    shop, _ = routed_shop()
+    monkeypatch.setattr(Backends, "outage", lambda *_: "" if did_answer else "it never answered")
+    shop.update()
+    monkeypatch.setattr(Backends, "outage", lambda *_: "port 80 refuses connections")
+    for _ in range(3):
+        shop.advance(TIMEOUT_MS // 2 + 1)
+    assert shop.last.phase is phase
+
+
 def test_an_outage_of_the_coordinators_does_not_use_up_the_timeout():
     shop = Shop()
     shop.migrate()
