@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from cloudless.changes import protection
 from cloudless.changes.change import Resource, Stored
-from cloudless.changes.surroundings import Surroundings
+from cloudless.changes.surroundings import Surroundings, has_stored_guards
 from cloudless.changes.ways import ways_of
 from cloudless.core.syntax.labels import DECLARED, DOMAIN
 
 
 def inheriting(before: Stored, wanted: Resource) -> Resource:
     """A route of an app's files that has a new host continues the present one to its service."""
-    place, spec = Surroundings(before, wanted.metadata.namespace, [wanted.app]), wanted.spec
-    if spec.console or spec.git_webhook or not place.has_guards():
+    namespace, spec = wanted.metadata.namespace, wanted.spec
+    if spec.console or spec.git_webhook or not (wanted.app or has_stored_guards(before, namespace)):
+        return wanted
+    if not (place := Surroundings(before, namespace, [wanted.app])).has_guards():
         return wanted
     stated, had = wanted, {(way.host, way.path) for ways in place.ways(wanted.key).values() for way in ways}
     for way in (way for way in ways_of(wanted, before.get) if (way.host, way.path) not in had):

@@ -136,8 +136,7 @@ class Surroundings:
         return {*things, *map(str, workloads), *map(str, services)}
 
     def has_guards(self) -> bool:
-        stored = (self.state.linked(kind, self.namespace, (GUARDED, "")) for kind in (AUDIENCE, "Ingress"))
-        return bool(self.former) or any(map(any, stored))
+        return bool(self.former) or has_stored_guards(self.state, self.namespace)
 
     def guarded_hosts(self, things: Iterable[str]) -> set[str]:
         links = [(GUARDED, name) for name in things]
@@ -150,6 +149,10 @@ class Surroundings:
         for key in (*(ingress.key for ingress in self._linked("Ingress", links)), *keys):
             for ways in self.ways(key).values():
                 yield from (way for way in ways if way.backend and (way.type == ROUTE or not way.audience.credential))
+
+
+def has_stored_guards(state: Stored, namespace: str) -> bool:
+    return any(any(state.linked(kind, namespace, (GUARDED, ""))) for kind in (AUDIENCE, "Ingress"))
 
 
 def continued(earlier: HostGuard | None, guard: HostGuard) -> HostGuard:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias, TypeVar
@@ -58,12 +57,16 @@ class Table(Generic[R]):
         """Returns the totals after one record has changed."""
         if self.tally is None or old is new:
             return totals
-        more = Counter(self.tally(new) if new else ())
-        more.subtract(self.tally(old) if old else ())
+        more = dict(self.tally(new)) if new else {}
+        for key, count in self.tally(old).items() if old else ():
+            more[key] = more.get(key, 0) - count
+        changed = totals.mutate()
         for key in (key for key, count in more.items() if count):
-            total = totals.get(key, 0) + more[key]
-            totals = totals.set(key, total) if total else totals.delete(key)
-        return totals
+            if total := changed.get(key, 0) + more[key]:
+                changed[key] = total
+            else:
+                del changed[key]
+        return changed.finish()
 
 
 @dataclass(frozen=True, slots=True)

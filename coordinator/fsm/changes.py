@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from cloudless.changes import planner
@@ -12,8 +12,10 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
+from cloudless.core.remembered import remembered
 from cloudless.errors import CloudlessError
 
+_FEW: Final = 32
 _RECORDS: Final = {table.kind: table.record for table in TABLES}
 _KINDS: Final = {kind.lower(): kind for kind in (*planner.KINDS, "App")}
 _PUTS: Final = {cls: kind for cls in COMMANDS for kind in planner.KINDS if cls.__name__ == f"Put{kind}"}
@@ -32,7 +34,8 @@ class StoredState:
         return filter(None, (_resource(kind, each) for key, each in self._records(kind).items() if key[0] == namespace))
 
     def linked(self, kind: str, namespace: str, link: Link) -> Iterator[Resource]:
-        records, names = self._records(kind), sorted(self._state.links.find(kind, namespace, link))
+        records, names = self._records(kind), self._state.links.find(kind, namespace, link)
+        names = _in_order(names) if len(names) > _FEW else sorted(names)
         return filter(None, (_resource(kind, records[namespace, name]) for name in names))
 
     def everywhere(self, kind: str) -> Iterator[Resource]:
@@ -40,6 +43,12 @@ class StoredState:
 
     def _records(self, kind: str) -> Mapping[tuple[str, str], Any]:
         return self._state.workloads if kind == "Workload" else self._state.table(_RECORDS[kind.lower()])
+
+
+@remembered
+def _in_order(names: Collection[str]) -> list[str]:
+    """Every plan asks whether its namespace has a restricted host, and there may be thousands."""
+    return sorted(names)
 
 
 def _resource(kind: str, record: Any) -> Resource | None:

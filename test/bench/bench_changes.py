@@ -2,6 +2,7 @@
 
 - The plan of one app's new image, with 10 and with 1,000 apps in its namespace, in turns: by `cloudlessctl plan`
   without the start of Python, and by the coordinator alone. Each app has two services, a volume and a restricted route.
+  A project with a bind mount costs more, because the client then lists the namespace's volumes and workloads.
 - `cloudlessctl apply` of 1,000 ingresses, against that of one ingress with their 1,000 routes.
 """
 

@@ -45,11 +45,11 @@ def restart(t: Transition, secret: Secret) -> None:
     """Starts a rollout of each workload that asks for one. It is part of the entry that writes the version, so it
     happens exactly once, whichever coordinator leads."""
     namespace, name = secret.metadata.namespace, secret.metadata.name
-    asking = (key for key, record in t.state.workloads.items() if record.spec.rollout.restart_on_secret_change)
-    for key in sorted(key for key in asking if key[0] == namespace):
-        record = t.state.workloads[key]
+    for workload in sorted(t.state.links.find("Workload", namespace, ("Secret", name))):
+        if not (record := t.state.workloads[namespace, workload]).spec.rollout.restart_on_secret_change:
+            continue
         # Skip workloads outside the audiences: their new replicas could not start.
-        if not record.deleting and name in secret_names(record.spec) and admits(secret, key[1]):
+        if not record.deleting and name in secret_names(record.spec) and admits(secret, workload):
             cause = f"secret {name} has version {secret.version}"
             updated = replace(record, updated_at_ms=t.now_ms)
             t.put_workload(next_generation(t, updated, record.spec, image_digests=digests_of(record), cause=cause))

@@ -5,7 +5,6 @@ Two namespaces share a host if each of their ingresses for it lists the other na
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Hashable, Mapping
 from typing import Final
 
@@ -18,18 +17,17 @@ from cloudless.resources.ingress.model import Ingress, IngressSpec
 RULES_MAX: Final = 20_000  # of all ingresses; each ingress node holds them all
 
 
-def claims(spec: IngressSpec) -> Counter[Hashable]:
-    """Counts the hosts of an ingress, and the wildcards that they lie under."""
-    hosts = hosts_of(spec)
-    return Counter([*(("host", host) for host in hosts), *(("under", wildcard_of(host)) for host in hosts)])
+def claims(spec: IngressSpec) -> dict[Hashable, int]:
+    """Counts an ingress once for each of its hosts, and for each wildcard that they lie under."""
+    return {key: 1 for host in hosts_of(spec) for key in (("host", host), ("under", wildcard_of(host)))}
 
 
 def has_rivals(totals: Mapping[Hashable, int], before: IngressSpec | None, spec: IngressSpec) -> bool:
     """Returns whether another ingress has a host that overlaps one of these. `totals` has the `claims` of all."""
-    own, hosts = claims(before) if before else Counter(), hosts_of(spec)
+    own, hosts = claims(before) if before else {}, hosts_of(spec)
     near = [("host", name) for name in (*hosts, *filter(None, map(wildcard_of, hosts)))]
     near += [("under", host) for host in hosts if host.startswith("*.")]
-    return any(totals.get(key, 0) > own[key] for key in near)
+    return any(totals.get(key, 0) > own.get(key, 0) for key in near)
 
 
 def check_claim(ingresses: Mapping[Key, Ingress], key: Key, spec: IngressSpec) -> None:

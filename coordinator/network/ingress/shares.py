@@ -24,17 +24,17 @@ _STEP_BYTES: Final = 200
 _REGEX_GROWTH: Final = 32  # translated and compiled
 
 
-def usage(namespace: str, spec: IngressSpec) -> Counter[Hashable]:
+def usage(namespace: str, spec: IngressSpec) -> dict[Hashable, int]:
     """Counts what an ingress takes, both for its namespace and for the empty one, which stands for the fabric."""
     taken = {INGRESSES: 1, RULES: len(spec.rules) or 1, OPTION_BYTES: _option_bytes(spec)}
-    return Counter({(what, scope): count for what, count in taken.items() for scope in (namespace, "")})
+    return {(what, scope): count for what, count in taken.items() for scope in (namespace, "")}
 
 
 def has_plenty(totals: Mapping[Hashable, int], added: Iterable[IngressSpec]) -> bool:
     """Returns whether one namespace could have every stored ingress and the added ones, with a certificate for each
     rule. Then `check_shares` passes. `totals` has the `usage` of the stored ones."""
-    more = sum((usage("", spec) for spec in added), Counter[Hashable]())
-    count, rules, size = (totals.get((what, ""), 0) + more[what, ""] for what in (INGRESSES, RULES, OPTION_BYTES))
+    parts = (totals, *(usage("", spec) for spec in added))
+    count, rules, size = (sum(part.get((what, ""), 0) for part in parts) for what in (INGRESSES, RULES, OPTION_BYTES))
     has_rules = room(min(RULES_MAX, CERTIFICATES_MAX), used=rules, own=rules) > 0
     return has_rules and size <= OPTION_BYTES_MAX and room(INGRESSES_MAX, used=count, own=count) > 0
 

@@ -58,7 +58,7 @@ TABLE: Final = Table(
     record=Ingress,
     field="ingresses",
     since=10,
-    tally=lambda record: claims(record.spec) + usage(record.metadata.namespace, record.spec),
+    tally=lambda record: claims(record.spec) | usage(record.metadata.namespace, record.spec),
 )
 NODES: Final = Table(kind="ingressnode", record=IngressNode, field="ingress_nodes", since=10)
 TABLES: Final = (NODES,)
