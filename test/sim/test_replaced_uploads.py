@@ -1,6 +1,8 @@
 """Each entry point replaces an uploaded file only if a revision or a snapshot has it, and none that has changed."""
 
 import random
+import re
+import shutil
 
 import pytest
 
@@ -37,7 +39,10 @@ def web(project):
 def deploy(project, through, **files):
     for name, text in files.items():
         (project.home / "small" / name).write_text(text)
-    assert through(project).ok
+    result = through(project)
+    if through is git and "your version of b" in result.said:  # the application has changed it, so the commit waits
+        result = project.ctl("app", "approve", "shop", re.findall(r"commit (\w+) waits", result.said)[0])
+    assert result.ok
     return served(project)
 
 
@@ -81,6 +86,7 @@ def test_so_does_an_app_that_was_deleted(project, through):
 @pytest.mark.parametrize("through", variations([compose_up, git]))
 def test_so_does_a_file_that_has_left_the_revision(project, through):
     begin(project, compose_up)
+    shutil.rmtree(project.home / ".git")  # a file that was deleted in git would be deleted in the volume too
     (project.home / "small/a").unlink()
     deploy(project, compose_up)
     assert_a_snapshot_undoes(project, through)
