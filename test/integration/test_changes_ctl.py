@@ -53,6 +53,7 @@ spec:
 """
 CACHE = HEAD + "kind: Workload\nmetadata: {name: shop-cache}\nspec: {containers: [{name: main, image: 'cache:1'}]}\n"
 ROUTE = HEAD + "kind: Ingress\nmetadata: {name: site}\nspec: {rules: [{host: a.example, service: web, port: 80}]%s}\n"
+WEB = HEAD + "kind: Service\nmetadata: {name: web}\nspec: {workload: shop-db, ports: [{port: 80}]}\n"
 OFFICE = ", allowFrom: [10.0.0.0/8]"
 POD = "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\nspec: {containers: [{name: a, image: 'web:1'}]}\n"
 DEPLOYMENT = """apiVersion: apps/v1
@@ -199,10 +200,10 @@ RISKS = {
     "only a port": Risk(LOCAL_PORT, None),
     "a route without its restriction": Risk(
         None,
-        MANIFESTS + ROUTE % "",
+        MANIFESTS + WEB + ROUTE % "",
         "ReachWidened",
         "ingress/site opens a.example to anyone, and not only to 10.0.0.0/8",
-        first={"manifests": MANIFESTS + ROUTE % OFFICE},
+        first={"manifests": MANIFESTS + WEB + ROUTE % OFFICE},
     ),
 }
 
