@@ -70,7 +70,8 @@ def services_around(state: Stored, around: Collection[Key]) -> list[Key]:
 
 
 def routes_answer(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
-    """Only the resources are read. Whether a replica really answers is in the status of its ingress."""
+    """Yields each route whose service, port or replicas are missing. It reads only the resources; whether a replica
+    really answers is in the status of its ingress."""
     keys = {key for key in around if key[0] == "Ingress"}
     for _, namespace, name in services_around(state, around):
         keys.update(ingress.key for ingress in state.linked("Ingress", namespace, ("Service", name)))

@@ -107,7 +107,7 @@ def _at_down(app: Metadata) -> dict[str, str]:
 
 
 def forgotten(change: Change) -> Iterator[Finding]:
-    """Only the app's own `down` remembers the mark of a port."""
+    """Warns when a service is deleted by hand with a restriction of its port, which only its app's `down` remembers."""
     for old, new in change.replaced("Service") if change.intent.app is None else ():
         if new is None and old.app and RESTRICTED_BY in old.metadata.annotations:
             message = f"{old} is deleted with a restriction that your files may lack"

@@ -37,8 +37,8 @@ class AppWrite:
     is_new: bool = False
 
     def plan(self, before: preview.Listed, intent: Intent, *, is_whole: bool = True) -> list[Finding]:
-        """Of the resources that leave the app, it knows only the workloads. The coordinator's plan has all. Unless it
-        `is_whole`, it leaves out the rules that would list the whole namespace."""
+        """Returns the client's preview of the app's findings. It knows which workloads leave the app, but nothing else
+        that does. Without `is_whole`, it skips the rules that would list the whole namespace."""
         name, namespace = self.request.metadata.name, self.request.metadata.namespace
         stored = before.get(("App", namespace, name))
         app = Metadata(name, namespace, {**(stored.metadata.labels if stored else {}), **self.request.metadata.labels})

@@ -55,7 +55,8 @@ class HostAudienceSpec:
 
 @quick_frozen
 class HostAudience:
-    """Its name is the host. One without a namespace only has a label for each namespace that remembers the host."""
+    """Holds what a namespace remembers of a restricted host, and is named after that host. A record without a namespace
+    only has a label for each namespace that remembers the host."""
 
     metadata: Metadata = Metadata()
     spec: HostAudienceSpec = HostAudienceSpec()

@@ -124,7 +124,7 @@ class Backend:
         return self.store.propose(command, actor=actor, request_id=request_id, sent_s=call.sent_s)
 
     async def _write_remembering(self, command: Command, key: Key, request_id: str) -> ApplyResult:
-        """Also updates the audiences of the hosts that the written resource concerns."""
+        """Proposes the command, and then updates the audiences of the hosts that its resource concerns."""
         call, before = current(), StoredState(self.state)
         result = await self.store.propose(command, actor=call.caller.actor, request_id=request_id, sent_s=call.sent_s)
         change = Change(before, {key: StoredState(self.state).get(key)}, intent_of(call.request))

@@ -61,7 +61,7 @@ class FileNames:
         return "".join(parts)
 
     def reworded_status(self, text: str) -> str:
-        """For the message of an app's status, which names workloads without their kind."""
+        """Returns an app's status message with the file's names. That message names workloads without their kind."""
         named = re.sub(
             r"(?:^|(?<=[:,] ))[a-z0-9-]+(?=[:,;]|$)",
             lambda found: self._names.get(("workload", found[0]), found[0]),

@@ -75,7 +75,8 @@ def differences_of(state: State, app: App) -> Iterator[tuple[str, bool]]:
 
 
 def with_differences(state: State, app: App, status: AppStatus) -> tuple[App, AppStatus]:
-    """For a reader. A commit whose edit is not in effect is not shown as healthy, until the user has settled that."""
+    """Returns the app and its status as clients see them, with the files that differ from their source. A commit whose
+    edit is not in effect is not shown as healthy until the user has settled that."""
     found = list(differences_of(state, app)) if status.phase != "Down" else []
     if not found:
         return app, status

@@ -217,7 +217,7 @@ def _unknown(host: str, owner: str) -> NotFound:
 
 
 def _image_ports(state: State, own: members.Members) -> dict[str, int]:
-    """Only a node that runs an image knows what it exposes."""
+    """Returns the port that each workload's image exposes, as the nodes of its replicas have reported it."""
     workloads = (record.metadata for (kind, _), record in own.items() if kind == "Workload")
     replicas = (replica for workload in workloads for replica in state.replicas_of(workload.namespace, workload.name))
     return {one.workload: port for one in replicas if (port := image_port(state.spec_of(one), one.status))}

@@ -53,7 +53,7 @@ class Project:
         return cls(app, app.settings.flags["compose_files"], settings)
 
     def use_file_names(self) -> None:
-        """From now on, messages name services and volumes as the file does. With --verbose, they name the resources."""
+        """Makes later messages name services and volumes as the Compose file does, unless --verbose is given."""
         if not self._app.settings.verbose:
             self._app.reword = self.names.reworded
 

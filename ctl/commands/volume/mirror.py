@@ -43,8 +43,8 @@ class Listing:
     def changes(
         self, copied: Mapping[str, str], *, deletes: bool, deleted: Collection[str] = ()
     ) -> list[tuple[str, Item]]:
-        """In the order in which they can be made. `copied` is the node's listing. Without `deletes`, only the
-        files that were `deleted` in git are.
+        """Lists the changes to the volume in an order in which they can be made. `copied` is the node's listing.
+        Without `deletes`, it deletes only the files that were `deleted` in git.
 
         A source without files deletes nothing: it is more likely a disk that is not mounted, or an incomplete checkout.
         What left the source while it was not mirrored stays too, because the user was promised that."""
