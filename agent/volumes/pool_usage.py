@@ -56,8 +56,9 @@ def is_in_use(volume: Path) -> bool:
     """Whether a directory or file within this directory of the pool is mounted in any mount namespace."""
     device = volume.stat().st_dev
     wanted = f" {os.major(device)}:{os.minor(device)} /{volume.parent.name}/{volume.name}/".encode()
-    for table in Path("/proc").glob("[0-9]*/mountinfo"):
+    # A pattern that goes below the process's directory would itself raise ESRCH for one that is exiting.
+    for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has ended
-            if wanted in table.read_bytes():
+            if wanted in (process / "mountinfo").read_bytes():
                 return True
     return False

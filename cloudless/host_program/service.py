@@ -212,7 +212,8 @@ def _kill(relay: subprocess.Popen[bytes]) -> None:
     if relay.poll() is None:
         with suppress(psutil.Error):
             for child in psutil.Process(relay.pid).children(recursive=True):
-                child.kill()
+                with suppress(psutil.Error):  # one that has ended must not spare the rest
+                    child.kill()
         relay.kill()
 
 

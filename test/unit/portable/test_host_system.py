@@ -10,7 +10,7 @@ import pytest
 import wakepy
 
 from cloudless.errors import InvalidArgument
-from cloudless.host_program import bootstrap, report
+from cloudless.host_program import bootstrap, report, service
 from cloudless.host_program.commands import node_name
 from cloudless.host_program.guest import host_mounts
 from cloudless.host_program.main import invitation_in, this_system
@@ -35,6 +35,20 @@ def test_the_load_leaves_out_the_guest(busy_s, guest_s, machines_s, percent):
     before = CpuTimes(0, 0, 0, 0)
     assert report.busy_percent(before=before, after=CpuTimes(8, busy_s, guest_s, machines_s)) == percent
     assert report.busy_percent(before=before, after=before) is None
+
+
+def test_a_child_of_the_relay_that_has_ended_does_not_spare_the_others(monkeypatch):
+    waits = [sys.executable, "-c", "import sys; sys.stdin.read()"]
+    with (
+        subprocess.Popen(waits, stdin=subprocess.PIPE) as relay,
+        subprocess.Popen(waits, stdin=subprocess.PIPE) as ended,
+        subprocess.Popen(waits, stdin=subprocess.PIPE) as ssh,
+    ):
+        children = [psutil.Process(ended.pid), psutil.Process(ssh.pid)]
+        ended.communicate()
+        monkeypatch.setattr(psutil.Process, "children", lambda *_, **__: children)
+        service._kill(relay)
+    assert ssh.returncode != 0, "it was not killed, and ran until its input ended"
 
 
 @pytest.mark.parametrize(
