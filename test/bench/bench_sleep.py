@@ -20,6 +20,7 @@ from cloudless.dev import containerd
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.dev.processes import with_arguments
 from cloudless.identity.channel import open_sync_channel
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
@@ -48,13 +49,7 @@ def until_empty(fabric: LocalFabric) -> None:
 
 
 def processes(text: str) -> list[int]:
-    found = []
-    for path in Path("/proc").glob("[0-9]*/cmdline"):
-        try:
-            found += [int(path.parent.name)] if text.encode() in path.read_bytes() else []
-        except OSError:  # it has exited
-            continue
-    return found
+    return [each.pid for each in with_arguments(lambda words: any(text in word for word in words))]
 
 
 def node_mib(fabric: LocalFabric, root: Path) -> float:

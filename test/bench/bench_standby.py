@@ -150,10 +150,10 @@ class Database:
 
 def power_off(fabric: LocalFabric, node: str) -> None:
     fabric.kill(f"agent-{node}")
-    for listed in Path("/proc").glob("[0-9]*/cgroup"):
+    for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if f"/{TAG}-{node}/" in listed.read_text():
-                os.kill(int(listed.parent.name), signal.SIGKILL)
+            if f"/{TAG}-{node}/" in (process / "cgroup").read_text():
+                os.kill(int(process.name), signal.SIGKILL)
 
 
 def measure_cost(report: Report, name: str, database: Database, turns: int) -> None:

@@ -1,7 +1,6 @@
 """ProcessRuntime under the conformance suite, with all of this machine's features and without writable cgroups."""
 
 import functools
-import os
 import uuid
 from pathlib import Path
 
@@ -10,6 +9,7 @@ from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container
+from cloudless.dev.processes import with_arguments
 from cloudless.testing.containers import runtime_provider as programs
 
 
@@ -41,14 +41,8 @@ class Device(programs.ShellDevice):
             groups.remove_parents()
         if self._directory.exists():
             found += [str(path) for path in self._directory.iterdir()]
-        mark = os.fsencode(self._directory)
-        for path in Path("/proc").glob("[0-9]*/cmdline"):
-            try:
-                if mark in path.read_bytes():
-                    found.append(f"process {path.parent.name}")
-            except (FileNotFoundError, ProcessLookupError):
-                continue
-        return found
+        running = with_arguments(lambda words: any(str(self._directory) in word for word in words))
+        return found + [f"process {each.pid}" for each in running]
 
     def container(self, name, program, *, limits=programs.NO_LIMITS, ports=(), env=()):
         return Container(

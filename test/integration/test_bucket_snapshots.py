@@ -7,10 +7,10 @@ import os
 import random
 import shutil
 import signal
-from pathlib import Path
 
 import pytest
 
+from cloudless.agent.runtime import process_trees
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.commands.backup import bucket_restore
 from cloudless.errors import Unavailable
@@ -167,8 +167,7 @@ def test_snapshots_report_each_fault_and_recover_from_it(tmp_path):
 
 def workers(fabric):
     """The processes that the gateway's storage process has started."""
-    tasks = Path(f"/proc/{fabric.storage_pid('n1')}/task")
-    return [int(pid) for each in tasks.glob("*/children") for pid in each.read_text().split()]
+    return process_trees.children(fabric.storage_pid("n1"))
 
 
 @pytest.mark.soak

@@ -494,7 +494,7 @@ def test_containers_share_their_processes_also_after_a_restart(fabric, tmp_path)
 def _processes_in(pid_namespace):
     found = []
     for process in psutil.process_iter():
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError, psutil.NoSuchProcess):
             if str(Path(f"/proc/{process.pid}/ns/pid").readlink()) == pid_namespace:
-                found.append(process)
-    return sorted(found, key=psutil.Process.create_time)
+                found.append((process.create_time(), process.pid, process))
+    return [process for *_, process in sorted(found)]

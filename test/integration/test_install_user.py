@@ -5,6 +5,7 @@ The release is signed and downloaded as any other, but its programs are this che
 
 from __future__ import annotations
 
+import contextlib
 import json
 import socket
 import subprocess
@@ -52,7 +53,8 @@ def user() -> Iterator[OrdinaryUser]:
             for service in ("service", "coordinator-service"):
                 made.run("sh", f"{PROGRAMS}/{service}", "stop")
             for process in running(made):
-                process.kill()
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    process.kill()
             Namespaces(made.home / STATE / "agent").stop()
 
 

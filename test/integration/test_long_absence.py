@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.dev.processes import with_arguments
 from cloudless.testing.addresses import free_port
 from cloudless.testing.missing import missing
 
@@ -49,13 +50,7 @@ class ShiftedFabric(LocalFabric):
 
 
 def pids(mark: str) -> list[int]:
-    found = []
-    for path in Path("/proc").glob("[0-9]*/cmdline"):
-        with contextlib.suppress(OSError):
-            arguments = path.read_bytes().split(b"\0")
-            if arguments[0] == b"/bin/sh" and mark.encode() in arguments:
-                found.append(int(path.parent.name))
-    return found
+    return [each.pid for each in with_arguments(lambda words: words[0] == "/bin/sh" and mark in words)]
 
 
 def test_a_week_without_coordinators_and_90_days_away_need_no_admin(tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ import pytest
 from cloudless.api.v1.control_pb2 import UpdateNodeRequest, UpdateNodeResponse
 from cloudless.client import AsyncClient, Client, MapOptions
 from cloudless.dev.image import build_image
+from cloudless.dev.processes import with_arguments
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.fabric import BOX
 from cloudless.testing.waiting import until
@@ -286,7 +287,7 @@ def test_a_detached_batch_survives_a_restart_of_the_agent_and_starts_no_item_twi
         "echo {} >>//tmp/log; sleep 3; cat //tmp/log",
     )
     assert "goes on in the fabric" in pool.map("--detach", "-j", "1", *command, stdin="a\nb\nc\n")[1]
-    until(lambda: any(each.read_bytes() == b"sleep\x003\x00" for each in _command_lines(pool.laptop)), timeout_s=120)
+    until(lambda: _runs(pool.laptop, "sleep", "3"), timeout_s=120)
     pool.laptop.stop_agent()
     pool.laptop.start()
     pool.map(*command, stdin="a\nb\nc\n")
@@ -298,7 +299,7 @@ def test_a_detached_batch_survives_a_restart_of_the_agent_and_starts_no_item_twi
 def test_a_drain_lets_an_item_finish_that_may_run_only_once(pool, through):
     command = ("--results", "out", "-l", "node=laptop", "--at-most-once", "--", "sleep 6; echo {}")
     pool.map("--detach", *command, stdin="a")
-    until(lambda: any(each.read_bytes() == b"sleep\x006\x00" for each in _command_lines(pool.laptop)), timeout_s=120)
+    until(lambda: _runs(pool.laptop, "sleep", "6"), timeout_s=120)
     try:
         if through == "cli":
             assert "waiting for 1 item" in pool.fabric.ctl("drain", "laptop").stderr
@@ -330,8 +331,8 @@ def test_a_closed_pipe_ends_the_batch(pool):
     assert pool.fabric.get("workflows") == pool.fabric.get("runs") == []
 
 
-def _command_lines(node):
-    return [path for pid in node.processes() if (path := Path(f"/proc/{pid}/cmdline")).exists()]
+def _runs(node, *command):
+    return node.processes() & {each.pid for each in with_arguments(lambda words: tuple(words) == command)}
 
 
 @pytest.mark.soak

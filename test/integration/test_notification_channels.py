@@ -21,6 +21,7 @@ from cloudless.coordinator.notifications.channels import heartbeat, sender
 from cloudless.coordinator.notifications.core import channel as channel_rules
 from cloudless.coordinator.notifications.core.channel import find_channel
 from cloudless.core.access.master_key import SealedKey
+from cloudless.dev.processes import with_arguments
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.workflow import builtin_steps
 from cloudless.testing.coordinator import RunningCoordinator, running_coordinator, running_coordinators
@@ -189,7 +190,8 @@ async def test_an_attempt_ends_and_leaves_no_process_if_the_server_never_answers
         for name in ("ntfy", "http"):
             await ctl(coordinator, "notify", "add", name, f"{name}://127.0.0.1:{silent.getsockname()[1]}/s3cr3t")
         assert (await ctl(coordinator, "notify", "test", code=1)).stderr.count("did not answer in time") == 2
-    assert not [each for each in psutil.Process().children() if "apprise_process" in " ".join(each.cmdline())]
+    senders = {each.pid for each in with_arguments(lambda words: "apprise_process" in " ".join(words))}
+    assert not senders & {each.pid for each in psutil.Process().children()}
 
 
 def workflow(namespace: str, channel: str) -> dict[str, Any]:

@@ -14,6 +14,7 @@ import pytest
 
 from cloudless.agent.state.journal import frame
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.dev.processes import with_arguments
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.waiting import until
 
@@ -42,15 +43,7 @@ class Device:
         self.marks = {name: f"offline-{name}-{uuid.uuid4().hex[:8]}" for name in ("day", "short")}
 
     def pids(self, name: str) -> list[int]:
-        found = []
-        for path in Path("/proc").glob("[0-9]*/cmdline"):
-            try:
-                arguments = path.read_bytes().split(b"\0")
-            except OSError:
-                continue
-            if arguments[0] == b"/bin/sh" and self.marks[name].encode() in arguments:
-                found.append(int(path.parent.name))
-        return found
+        return [each.pid for each in with_arguments(lambda words: words[0] == "/bin/sh" and self.marks[name] in words)]
 
     def runs(self) -> list[str]:
         return [name for name in sorted(self.marks) if self.pids(name)]

@@ -15,6 +15,7 @@ from cloudless.agent.runtime import priority, process_trees
 from cloudless.agent.runtime.process.records import stat_fields
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
+from cloudless.dev.processes import with_arguments
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.rootless import rootless_node
 from cloudless.testing.waiting import until
@@ -87,13 +88,7 @@ def device(fabric, request):
 
 def find(mark):
     """The process whose last argument is `mark`."""
-    for path in Path("/proc").glob("[0-9]*/cmdline"):
-        try:
-            if path.read_bytes().endswith(f"\0{mark}\0".encode()):
-                return int(path.parent.name)
-        except OSError:  # it has exited
-            continue
-    return 0
+    return next((each.pid for each in with_arguments(lambda words: len(words) > 1 and words[-1] == mark)), 0)
 
 
 def is_frozen(pid):

@@ -21,6 +21,7 @@ from cloudless.agent.runtime_api import ContainerState, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, RuntimeConfig
 from cloudless.core.spec import Container, WorkloadSpec
+from cloudless.dev.processes import with_arguments
 from cloudless.errors import Unavailable
 from cloudless.testing.waiting import eventually
 
@@ -76,15 +77,8 @@ class Device:
 
     def running(self):
         """Processes of the container."""
-        found = []
-        for path in Path("/proc").glob("[0-9]*/cmdline"):
-            try:
-                arguments = path.read_bytes().split(b"\0")
-            except OSError:
-                continue
-            if arguments[0] == b"/bin/busybox" and any(self.mark.encode() in a for a in arguments):
-                found.append(int(path.parent.name))
-        return found
+        found = with_arguments(lambda words: words[0] == "/bin/busybox" and any(self.mark in word for word in words))
+        return [each.pid for each in found]
 
 
 @pytest_asyncio.fixture

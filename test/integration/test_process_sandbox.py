@@ -1,7 +1,6 @@
 """Runs forbidden operations in real sandboxed processes."""
 
 import asyncio
-import contextlib
 import dataclasses
 import errno
 import os
@@ -29,6 +28,7 @@ from cloudless.core.spec import (
     Sysctl,
     WorkloadSpec,
 )
+from cloudless.dev.processes import with_arguments
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.testing.containers.exits import exited_container
 
@@ -219,14 +219,7 @@ async def test_a_container_leaves_no_process_behind(bench):
     sandbox = await bench.start(f"setsid sh -c 'setsid sleep 1000.{int(mark[:6], 16)} & exit' & sleep 0.2; echo end")
     view = await bench.end(sandbox)
     assert view.exit_code == 0
-    seen = [path.read_bytes() for path in Path("/proc").glob("[0-9]*/cmdline") if readable(path)]
-    assert not any(f"1000.{int(mark[:6], 16)}".encode() in cmdline for cmdline in seen)
-
-
-def readable(path):
-    with contextlib.suppress(OSError):
-        return path.read_bytes() is not None
-    return False
+    assert not with_arguments(lambda words: any(f"1000.{int(mark[:6], 16)}" in word for word in words))
 
 
 @pytest.mark.parametrize(

@@ -107,11 +107,16 @@ def page_by_name(fabric: LocalFabric) -> None:
     fabric.wait_for(lambda: fabric.ctl(*fetch, check=False).stdout == PAGE, what="the page by name", timeout_s=90)
 
 
+def named(text: str) -> set[int]:
+    return {each.pid for each in psutil.process_iter(["name"]) if text in (each.info["name"] or "")}
+
+
 def servers(node: RootlessNode) -> set[int]:
+    shims = named("shim")
     return {
         each.pid
         for each in psutil.process_iter(["cmdline", "ppid"])
-        if "httpd" in " ".join((each.info["cmdline"] or [])[:2]) and "shim" in psutil.Process(each.info["ppid"]).name()
+        if "httpd" in " ".join((each.info["cmdline"] or [])[:2]) and each.info["ppid"] in shims
     } & node.processes()
 
 
@@ -272,7 +277,7 @@ def test_the_node_comes_back_after_sleep_a_power_cut_and_the_loss_of_its_network
     laptop.start()
     page_by_name(laptop.fabric)
     before = servers(laptop)
-    (slirp,) = [pid for pid in laptop.processes() if psutil.Process(pid).name() == "slirp4netns"]
+    (slirp,) = laptop.processes() & named("slirp4netns")
     os.kill(slirp, signal.SIGKILL)
     assert laptop.fabric.wait_ended(laptop.process) == 1
     laptop.start()

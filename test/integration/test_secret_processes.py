@@ -3,16 +3,15 @@ rollouts as replicas see them. One coordinator and one agent as real processes."
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import subprocess
-from pathlib import Path
 
 import pytest
 import wasmtime
 
 from cloudless.dev.fabric import AgentPlan
+from cloudless.dev.processes import with_arguments
 from cloudless.testing.ctl import items
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.leaks import holding
@@ -109,9 +108,7 @@ def assert_no_mark(fabric):
     for command in (("get", "replicas"), ("events",)):
         assert MARK not in fabric.ctl(*command, "-o", "json").stdout
     assert holding(MARK.encode(), fabric.directory) == []
-    for arguments in Path("/proc").glob("[0-9]*/cmdline"):
-        with contextlib.suppress(OSError):
-            assert f"{MARK}-".encode() not in arguments.read_bytes()
+    assert not with_arguments(lambda words: any(f"{MARK}-" in word for word in words))
 
 
 def memory_of(fabric, replica):

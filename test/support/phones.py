@@ -88,10 +88,11 @@ class Phone:
     def pids(self) -> list[int]:
         """The agent, and every process that it or an earlier agent started."""
         found = []
-        for entry in Path("/proc").glob("[0-9]*/status"):
+        for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
-                if f"\nUid:\t{self.uid}\t" in (status := entry.read_text()) and "\nState:\tZ" not in status:
-                    found.append(int(entry.parent.name))
+                status = (process / "status").read_text()
+                if f"\nUid:\t{self.uid}\t" in status and "\nState:\tZ" not in status:
+                    found.append(int(process.name))
         return found
 
     def suspend(self) -> None:

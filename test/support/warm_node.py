@@ -48,7 +48,12 @@ class Node:
         self.shell.wait()
 
     def sleepers(self) -> list[psutil.Process]:
-        return [each for each in psutil.Process(self.shell.pid).children(recursive=True) if each.name() == "sleep"]
+        found = []
+        for each in psutil.Process(self.shell.pid).children(recursive=True):
+            with contextlib.suppress(psutil.NoSuchProcess):  # the loop starts short programs too
+                if each.name() == "sleep":
+                    found.append(each)
+        return found
 
     def store(self, pieces: Iterable[bytes]) -> str:
         packer = Packer(f"in/{len(self.parts)}")

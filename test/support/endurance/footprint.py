@@ -61,7 +61,7 @@ def _beside(agent: psutil.Process, word: str, processes: Iterable[psutil.Process
     """Those in the agent's network namespace that have the word in their command line."""
     found = []
     for each in processes:
-        with suppress(psutil.NoSuchProcess, FileNotFoundError):
+        with suppress(psutil.NoSuchProcess, FileNotFoundError, ProcessLookupError):
             if word in " ".join(each.cmdline()) and Path(f"/proc/{each.pid}/ns/net").samefile(
                 f"/proc/{agent.pid}/ns/net"
             ):

@@ -12,6 +12,8 @@ from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.testing.waiting import eventually
 from cloudless.testing.warm_node import Node
 
+TWO_SLEEPERS = "sleep 60 | (sleep 61; :) # {}"
+
 
 def released_archive(files):
     """The shared files as release 0.3 sends them: relative names, and no directories."""
@@ -57,24 +59,32 @@ async def test_a_failed_item_says_that_its_checkpoint_was_not_stored(node, monke
     assert result.message.startswith("it exited with status 3; its checkpoint was not stored: it wrote more than")
 
 
-async def test_a_timeout_and_a_result_elsewhere_end_all_processes_of_an_item(node):
+async def until_ended(processes):
+    # A killed process exits only when it next gets the CPU. One that was missed would sleep for a minute.
+    await eventually(
+        lambda: not [each for each in processes if each.is_running() and each.status() != psutil.STATUS_ZOMBIE],
+        timeout_s=20,
+        retry=(psutil.NoSuchProcess,),
+    )
+
+
+async def test_a_timeout_ends_all_processes_of_an_item(node):
     node.offer("a")
-    async with node.agent("sleep 60 | (sleep 61; :) # {}", timeout_ms=1000) as feeder:
-        await eventually(lambda: len(node.sleepers()) == 2)
-        started = node.sleepers()
+    async with node.agent(TWO_SLEEPERS, timeout_ms=1000):
+        started = await eventually(node.sleepers, lambda found: len(found) == 2)
         assert (await node.result())[0].code == "Timeout"
-        node.offer("b")
-        await eventually(lambda: len(node.sleepers()) == 2)
-        started, node.unwanted = started + node.sleepers(), True
+        await until_ended(started)
+
+
+async def test_a_result_elsewhere_ends_all_processes_of_an_item(node):
+    node.offer("a")
+    async with node.agent(TWO_SLEEPERS) as feeder:
+        started = await eventually(node.sleepers, lambda found: len(found) == 2)
+        node.unwanted = True
         feeder.changed()
         await eventually(lambda: not list(node.path.glob("i*")))
-        # A killed process exits only when it next gets the CPU. One that was missed would sleep for a minute.
-        await eventually(
-            lambda: not [each for each in started if each.is_running() and each.status() != psutil.STATUS_ZOMBIE],
-            timeout_s=20,
-            retry=(psutil.NoSuchProcess,),
-        )
-    assert len(node.results) == 1
+        await until_ended(started)
+    assert node.results == []
 
 
 @pytest.mark.parametrize("start", ["(sleep 60 & echo $!)", "nohup sleep 60 >/dev/null 2>&1 & echo $!"])
