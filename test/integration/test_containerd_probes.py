@@ -118,7 +118,7 @@ def fail_starts(runtime, monkeypatch, message, *, times):
     return starts
 
 
-# runc dies at the pids limit only now and then: test_containerd_isolation.py meets that for real.
+# Whether runc dies near the pids limit depends on a race with the kernel, so these tests inject its messages.
 RUNC_DIED = "OCI runtime exec failed: exec failed: unable to start container process: "
 
 
@@ -134,6 +134,9 @@ async def test_an_exec_is_retried_if_runc_dies_before_the_command(runtime, monke
     with pytest.raises(FailedPrecondition) as refused:
         await runtime.exec(ExecRequest("r1", "main", ("true",)))
     assert "resources.limits.pids" in refused.value.remedy
+    passed, said = await probe(runtime, spec, "true", timeout_ms=20_000)
+    assert not passed
+    assert "needs 8 free under its process limit" in said, "a probe and a snapshot hook show no remedy"
 
 
 async def test_an_exec_whose_command_may_have_run_is_not_retried(runtime, monkeypatch):

@@ -35,6 +35,8 @@ _LOST_EXIT_CODE = 255
 # prefix is matched instead.
 _RUNTIME_FAILED = "OCI runtime exec failed"
 _STARTS_MAX = 8
+# Part of the message, because a probe and a snapshot hook show no remedy.
+_LIKELY_CAUSE = "a command that starts in a container needs 8 free under its process limit"
 _ending: set[asyncio.Future[None]] = set()  # execs to kill as soon as containerd is reachable
 
 
@@ -83,8 +85,9 @@ class ContainerdExec:
                 if not isinstance(error, FailedPrecondition) or not session._runtime_failed:
                     raise
                 if attempt == _STARTS_MAX:
-                    remedy = "check whether the container is at its process limit (resources.limits.pids)"
-                    raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
+                    what = f"{error.message}; {_LIKELY_CAUSE}"
+                    remedy = "if the container is near that limit, raise resources.limits.pids"
+                    raise FailedPrecondition(what, reason=error.reason, remedy=remedy) from None
         session._output = ExecOutput({is_stderr: reader.read for is_stderr, reader in session._outputs})
         session._waiter = asyncio.create_task(session._wait_for_exit())
         return session
