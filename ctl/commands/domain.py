@@ -53,7 +53,9 @@ def add(
     removed: Annotated[tuple[str, ...], _repeated("--remove-user", "NAME", "No longer admit this person")] = (),
     replace: Annotated[bool, typer.Option("--replace", help="Admit only those that this command names.")] = False,
     allow_wider: options.AllowWider = False,
-    service: Annotated[str, typer.Option("--service", metavar="NAME", help="The service, if there are several.")] = "",
+    service: Annotated[
+        str, typer.Option("--service", metavar="NAME", help="The Compose service or workload, if there are several.")
+    ] = "",
     port: Annotated[int, options.number("--port", "The port on which it listens.", metavar="PORT", max=65535)] = 0,
     agree_to_terms: https.AgreeToTerms = False,
     directory: https.Directory = "",

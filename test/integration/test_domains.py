@@ -122,6 +122,28 @@ async def test_a_mistake_publishes_nothing(user, words, cause):
     assert (done.code != 0, cause in done.err, await exposed(user)) == (True, True, {}), done.err
 
 
+async def test_a_service_resource_is_not_denied_and_its_workload_is_named(user, tmp_path):
+    containers = [{"name": "main", "image": "web:1"}]
+    resources = [
+        ("Workload", "front", {"containers": containers}),
+        ("Workload", "db", {"containers": containers}),
+        ("Service", "web", {"workload": "front", "ports": [{"port": 80}]}),
+    ]
+    (file := tmp_path / "shop.yaml").write_text(
+        "\n---\n".join(
+            json.dumps({"apiVersion": "cloudless.dev/v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+            for kind, name, spec in resources
+        )
+    )
+    await user.fabric.ctl("app", "apply", "shop", "-f", str(file))
+    done = await run(user, *ADD, "--anyone", "--service", "web")
+    assert "a domain needs the name of the workload behind service/web" in done.err
+    assert "name one of: front;" in done.err
+    assert await exposed(user) == {}
+    await user.fabric.ctl(*ADD, "--anyone", "--service", "front")
+    assert await exposed(user) == {"a.example": "anyone"}
+
+
 async def test_the_checks_name_a_missing_ingress_node_and_a_port_around_the_login(user):
     await user.compose_up(SHOP.replace("expose: [80]", "ports: ['8080:80']"))
     await user.fabric.ctl(*ADD, "--user", "ada")

@@ -186,11 +186,13 @@ def _workload(own: Members, wanted: Wanted, present: Ingress | None) -> Workload
         return found[0]
     if not workloads:
         raise FailedPrecondition("no service of the app is deployed", reason="BadDomain", remedy="deploy the app first")
-    message = (
-        f"the app has no service {wanted.service[:63]!r}"
-        if wanted.service
-        else "the app has several services that could serve the domain"
-    )
+    if (named := own.get(("Service", wanted.service))) is not None:
+        message = f"a domain needs the name of the workload behind service/{wanted.service}"
+        workloads = [each for each in workloads if _selects(named, each)] or workloads
+    elif wanted.service:
+        message = f"the app has no service {wanted.service[:63]!r}"
+    else:
+        message = "the app has several services that could serve the domain"
     remedy = f"name one of: {listed(sorted(map(label, workloads)))}"
     raise InvalidArgument(message, reason="BadDomain", remedy=remedy)
 
