@@ -12,7 +12,7 @@ from cloudless import contexts
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import app_pb2
 from cloudless.console.local import serving
-from cloudless.testing.changes.project import DIRECTORIES, Form, Project, Result
+from cloudless.testing.changes.project import DIRECTORIES, OLD, Form, Project, Result
 from cloudless.testing.changes.source import APP
 from cloudless.testing.console_client import console_client, pasted
 from cloudless.testing.network.git_servers import Repository
@@ -42,7 +42,9 @@ def python_client(project: Project) -> Result:
 
 
 def console(project: Project) -> Result:
-    app, files = project.app(), project.tracked()
+    app, files = project.app(), dict[str, str | None](project.tracked())
+    if app and project.form is not Form.MANIFESTS:  # its editor keeps a revision's file until the user removes it
+        files = {f"{directory}/{name}": None for directory in DIRECTORIES for name in OLD} | files
     if app and project.form is Form.MANIFESTS:  # its editor shows the file under the revision's name for it
         request = app_pb2.GetAppContentRequest(namespace=project.stage.namespace, name=APP, number=app.current.number)
         (name,) = project.client.call(request, app_pb2.GetAppContentResponse).content.source.files
@@ -86,7 +88,7 @@ def is_followed(project: Project) -> bool:
     return (app := project.app()) is not None and app.spec.git is not None
 
 
-def paste(project: Project, files: Mapping[str, str], **fields: Any) -> Result:
+def paste(project: Project, files: Mapping[str, str | None], **fields: Any) -> Result:
     """Sends files to the console's server, as its page does."""
     stage = project.stage
 

@@ -115,27 +115,31 @@ MUTANTS: Final = (
         "a client replaces an app's workload",
         r"\(apply_namesake\): Service",
         (("changes.owners:findings", "yield from conflicts(change)", "return"),),
-        first=88,
+        first=106,
     ),
     Mutant(
         "files undo a restriction",
         r"Reach: .* got into web.test",
         (("changes.narrowing:undone", "if intent.is_edit or", "if True or"),),
+        first=34,
     ),
     Mutant(
         "a rollback opens a way in",
         r"\(roll_back\w*\): Reach",
         (("changes.reach:_Comparison._unasked", "if change.intent.is_rollback:", "if False:"),),
+        first=56,
     ),
     Mutant(
         "a device of another app gets in",
         "which is not its app's",
         (("agent.ingress.device_routes:_may_use", "if device.reaches(", "if True or device.reaches("),),
+        first=66,
     ),
     Mutant(
         "an audience omits private devices",
         r"Truth: .* its audience says",
         (("exposure.audience:of_ingress", "devices=spec.private", "devices=False"),),
+        first=9,
     ),
 )
 

@@ -44,7 +44,7 @@ def deploy(project: Project, through: EntryPoint | None = None, **changes: Any) 
         result = project.ctl(*waiting[0].split(), project.timeout)
     if NO_ANSWER in result.said and not result.ok and through in entry_points.WAITING:
         project.audiences.may_not_answer = True
-        project.ctl("domain", "add", APP, DOMAIN, "--no-wait", "--service", source.web if is_compose(project) else WEB)
+        project.ctl("domain", "add", APP, DOMAIN, "--no-wait", "--service", source.web)
         result = _send(project, source, through)
     if result.ok:
         project.asked.deployed = project.deployed = source

@@ -97,12 +97,18 @@ def edit_audience_in_console(project: Project) -> None:
     project.save(project.source)
 
 
+@operation(lambda project: bool(project.audiences.overruled), _fewer_than(1, "deploy_outdated_files"), weight=15)
+def deploy_outdated_files(project: Project) -> None:
+    """The site has got another audience elsewhere, and the user deploys files that still have the old one."""
+    deploy(project, entry_points.own(project))
+
+
 @operation(has_sites, is_app, works, weight=6)
-def add_domain(project: Project) -> None:
+def add_domain(project: Project, audience: str = "") -> None:
     """It may also change the audience of the host in the files."""
     model, routes = project.audiences, _routes(project)
     host = SITE if SITE in routes and project.chance.random() < 0.6 else DOMAIN
-    audience = project.chance.choice([name for name in AUDIENCES if name != "nobody"])
+    audience = audience or project.chance.choice([name for name in AUDIENCES if name != "nobody"])
     words = ("domain", "add", APP, host, "--no-wait", "--replace", *flags_of(audience))
     result = project.ctl(*words, *["--service", web_service(project)] * (host == DOMAIN))
     if not result.ok:
@@ -121,9 +127,9 @@ def add_domain(project: Project) -> None:
 
 
 def web_service(project: Project) -> str:
-    """Returns the name of the web server's service in the deployed files."""
+    """Returns the name of the web server's Compose service or workload in the deployed files."""
     workload = next(container.workload for container in project.serving if container.role == WEB)
-    return workload.removeprefix(f"{APP}-") if is_compose(project) else WEB
+    return workload.removeprefix(f"{APP}-")
 
 
 @operation(has_sites, is_app, lambda project: bool(_routes(project)))
@@ -215,7 +221,7 @@ def invite(project: Project) -> None:
             project.audiences.visitors[name] = Visitor(OUTSIDE, name, session)
 
 
-@operation(is_app, lambda project: project.audiences.has(GUEST) and PHONE not in project.audiences.visitors, weight=3)
+@operation(is_app, lambda project: project.audiences.has(GUEST) and PHONE not in project.audiences.visitors, weight=15)
 def add_phone(project: Project) -> None:
     app = APP if project.chance.random() < 0.7 else "other"
     if app != APP:
@@ -226,6 +232,12 @@ def add_phone(project: Project) -> None:
         address = json.JSONDecoder().raw_decode(result.said)[0]["device"]["address"]
         project.audiences.visitors[PHONE] = Visitor(on_loopback(address))
         project.audiences.is_phone_of_app = app == APP
+
+
+@operation(is_app, works, lambda project: project.audiences.has(PHONE), _fewer_than(1, "admit_devices"), weight=30)
+def admit_devices(project: Project) -> None:
+    """A user who has added a phone wants a site for it next."""
+    add_domain(project, "devices")
 
 
 @operation(lambda project: project.audiences.has(PHONE), weight=0.3)
