@@ -292,3 +292,13 @@ def test_a_sparse_checkout_is_not_told_to_delete_what_it_lacks(project, through)
     assert "volume settle" not in through(project).said
     assert seen(project) == "open"
     assert not is_named(project)
+
+
+def test_edits_still_arrive_if_a_directory_grows_after_a_commit(project):
+    assert compose_up(project).ok
+    assert git(project).ok
+    make_large(project)
+    (project.home / "large" / FILE).write_text("closed")
+    result = compose_up(project)
+    assert (result.ok, "the local copy is ignored" in result.said) == (True, False)
+    assert seen(project, "large") == "closed"

@@ -104,9 +104,10 @@ def _with_bypasses(change: Change, difference: Difference, guard: HostGuard, ope
     """The planner has accepted each new bypass. One that nobody has agreed to is kept only while it exists, or while
     its app is away, so that the unchanged app can return."""
     known = [bypass for bypass in guard.bypasses if bypass.agreed]
+    accepts_all = change.intent.accepts_reach and not change.intent.is_commit
     for bypass in islice(difference.search.around(guard), _BYPASSES_MAX):
         if not any(other.covers(bypass.known) for other in known):
-            is_agreed = change.intent.accepts_reach or (guard.audience, bypass.known) in opened
+            is_agreed = accepts_all or (guard.audience, bypass.known) in opened
             known.append(replace(bypass.known, agreed=is_agreed))
     existed = [bypass.known for bypass in islice(difference.earlier.around(guard), _BYPASSES_MAX)]
     app, was_running = change.intent.app, any(map(difference.before.workloads, guard.serves))

@@ -88,6 +88,7 @@ class Applying:
             take_over=request.take_over,
             accepts_loss=request.erase_data,
             accepts_reach=request.allow_wider,
+            is_commit=earlier is None and request.HasField("commit"),
             from_console=request.cause == CONSOLE,
             last_revision=self._last_workloads,
             unselected={
@@ -288,6 +289,8 @@ class Applying:
             request.ClearField(ignored)
         if name not in self._existing and "expected_revision" in request.DESCRIPTOR.fields_by_name:
             request.expected_revision = 0  # another app may create it meanwhile
+        if name[0] == "Volume" and name in self._existing and self._has_no_client:
+            mounted_files.keep_merged(request, self._existing[name])
         return request
 
     async def _put_resources(self) -> None:
@@ -295,7 +298,7 @@ class Applying:
         written = [name for name, each in self._wanted.items() if not each.HasField("stored")]
         workloads = [self._labelled(name) for name in written if name[0] == "Workload"]
         if self._before is not None and self._has_no_client:
-            is_commit = self._earlier is None
+            is_commit = stage.intent.is_commit
             mounted_files.add_deletions(stage, self._before, workloads, self._request.content, is_commit=is_commit)
         for name in written:
             if self._is_shared(name):

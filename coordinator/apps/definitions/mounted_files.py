@@ -52,6 +52,13 @@ def add_deletions(stage: Stage, app: App, puts: Iterable[Any], content: pb.AppCo
                 put.spec.replica_annotations.pop(key, None)
 
 
+def keep_merged(put: Any, stored: PersistentVolume) -> None:
+    """Keeps the record that a volume gets the edits of its directory. A commit is translated without that record, and
+    once it is lost, a client takes a directory that has grown for data."""
+    if COMPOSE_CONTENT not in put.metadata.annotations and stored.metadata.annotations.get(COMPOSE_CONTENT) == "merged":
+        put.metadata.annotations[COMPOSE_CONTENT] = "merged"
+
+
 def _of_last_commit(state: State, envelope: Envelope, app: App) -> dict[str, set[str]]:
     """Returns the paths that it copied into each volume."""
     tracked: dict[str, set[str]] = {}
