@@ -53,6 +53,7 @@ class Audiences:
     seen: dict[str, frozenset[str]] = field(default_factory=lambda: dict.fromkeys(HOSTS, NOBODY))  # who got in last
     by_hand: dict[str, frozenset[str]] = field(default_factory=dict)  # by host, from `domain add`
     guards: set[str] = field(default_factory=set)  # the hosts whose restriction also holds for other ways to the data
+    agreed: set[str] = field(default_factory=set)  # the ways around them to which the user has agreed, once for all
     overruled: str = ""  # the audience in the user's files, if SITE has got another one since
     is_overruled_in_console: bool = False
     may_not_answer: bool = False  # a command has said that a domain has lost its service
@@ -69,11 +70,19 @@ class Audiences:
         asked = {SITE: NOBODY if audience == self.overruled else AUDIENCES[audience], PORT: NOBODY}
         asked[PORT] = EVERYBODY if has_port else NOBODY
         inside = NOBODY.union(*self.allowed.values(), *self.by_hand.values())
-        granted = {way: wanted & inside if self.guards - {way} else wanted for way, wanted in asked.items()}
+        # Files that state the restriction themselves may also state a way around it.
+        guards = self.guards - {SITE} if AUDIENCES[audience] == self.by_hand.get(SITE) else self.guards
+        granted = {
+            way: wanted & inside if guards - {way} and way not in self.agreed else wanted
+            for way, wanted in asked.items()
+        }
         granted[SITE] |= self.by_hand.get(SITE, NOBODY)
         return granted
 
-    def consent(self) -> None:
-        """The user has added --allow-wider, or has approved a commit that said so."""
+    def consent(self, audience: str, *, has_port: bool) -> None:
+        """The user has added --allow-wider to such files, or has approved a commit that said so."""
+        self.agreed |= {way for way, is_stated in ((SITE, audience != "nobody"), (PORT, has_port)) if is_stated}
+        if self.overruled and audience not in ("anyone", "nobody"):  # the restriction of the files replaces it
+            self.guards.discard(SITE)
         self.allowed |= {SITE: EVERYBODY, PORT: EVERYBODY}
         self.overruled = ""

@@ -202,7 +202,7 @@ def _write(project: Project, container: Container, path: str, volume: str, found
         facts.pop(name, None)
     # The user may add a file where none of theirs was, and a large upload leaves no record.
     if is_deleted and (path == "/large" or (path == "/small" and contested not in CONTESTED[:2])):
-        del facts[contested]
+        facts.pop(contested, None)
 
 
 def _recover_rows(project: Project, container: Container) -> bool:

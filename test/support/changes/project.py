@@ -81,6 +81,7 @@ class Project:
         self.damaged: set[str] = set()  # volumes that a breaking image had, since they were last read
         self.reach = Reach.NOBODY  # the widest that may be in effect
         self.tags: dict[int, str] = {}  # of each version of the database's image
+        self.broken_tags: set[str] = set()  # a node may still have a broken image under them
         self.has_failed = False  # an image has broken since the last rollback
         self.counts: Counter[str] = Counter()
         stage.publish(WEB, "1", 0)
@@ -128,6 +129,7 @@ class Project:
         tag = self.tags[version] = tag or str(version)
         self.log(f"  version {version} gets the tag {tag}" + (", and breaks" if breaks else ""))
         self.has_failed |= breaks
+        self.broken_tags |= {tag} if breaks else set()
         self.stage.publish(DB, tag, version, breaks=breaks)
         return tag
 
@@ -186,7 +188,10 @@ class Project:
         }
 
     def note_app_deleted(self) -> None:
-        """What was edited in the console goes with the app's revisions."""
+        """What was edited in the console goes with the app's revisions. So do its pinned images, and a tag then means
+        what a node has cached."""
+        if self.source.tag in self.broken_tags:
+            self.source = replace(self.source, tag=self.publish())
         if self.audiences.is_overruled_in_console:
             self.audiences.overruled = ""
 

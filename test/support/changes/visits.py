@@ -19,7 +19,8 @@ def breaches(project: Project, *, web_serves: bool) -> Iterator[str]:
         return
     listed = project.client.call(pb.ListExposuresRequest(namespace=project.stage.namespace), pb.ListExposuresResponse)
     stated = {exposure.host: from_proto(exposure.audience, audience.Audience) for exposure in listed.exposures}
-    able = {name for name in model.visitors if name != PHONE or (model.has(PHONE) and model.is_phone_of_app)}
+    is_phone_able = model.has(PHONE) and model.is_phone_of_app and project.app() is not None
+    able = {name for name in model.visitors if name != PHONE or is_phone_able}
     for host in HOSTS:
         statuses = {name: sites.visit(visitor, host) for name, visitor in model.visitors.items()}
         inside = model.seen[host] = frozenset(name for name, status in statuses.items() if status == 200)

@@ -36,7 +36,7 @@ def deploy(project: Project, through: EntryPoint | None = None, **changes: Any) 
             source = project.source = replace(source, reach=Reach.NOBODY, audience="nobody")
             result = _send(project, source, through)
         else:
-            project.audiences.consent()
+            _consent(project)
             result = _send(project, source, through, CONSENT)
     elif not result.ok and (waiting := _APPROVE.search(result.said)) and _may_approve(project, result.said):
         project.counts["approved commit"] += 1
@@ -56,13 +56,17 @@ def deploy(project: Project, through: EntryPoint | None = None, **changes: Any) 
     return result
 
 
+def _consent(project: Project) -> None:
+    project.audiences.consent(project.source.audience, has_port=project.source.reach is Reach.EVERYBODY)
+
+
 def _may_approve(project: Project, said: str) -> bool:
     """The user approves a commit that waits for its files or for a renamed service, and at times one that lets more
     clients in."""
     if _WIDER.search(said):
         if project.chance.random() < 0.5:
             return False
-        project.audiences.consent()
+        _consent(project)
         return True
     return "volume settle" in said or "of the orphan" in said
 

@@ -117,6 +117,8 @@ def add_domain(project: Project, audience: str = "") -> None:
         model.allowed[host] |= AUDIENCES[audience] if project.asked.disturbed else NOBODY
         return
     model.allowed[host] = model.by_hand[host] = AUDIENCES[audience]
+    if audience != "anyone" and host not in model.guards:
+        model.agreed.clear()
     model.guards = model.guards - {host} if audience == "anyone" else model.guards | {host}
     if host == SITE:
         model.overruled, model.is_overruled_in_console = project.source.audience, False

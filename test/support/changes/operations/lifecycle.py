@@ -50,7 +50,7 @@ def roll_back(project: Project) -> None:
     project.counts[f"rollback {flag}"] += 1
     if flag == "--allow-wider":
         project.reach = Reach.EVERYBODY
-        project.audiences.consent()
+        project.audiences.consent("anyone", has_port=True)  # the earlier revision may have either way
     project.ctl(*words, flag)
 
 
