@@ -44,7 +44,7 @@ def python_client(project: Project) -> Result:
 def console(project: Project) -> Result:
     app, files = project.app(), dict[str, str | None](project.tracked())
     if app and project.form is not Form.MANIFESTS:  # its editor keeps a revision's file until the user removes it
-        files = {f"{directory}/{name}": None for directory in DIRECTORIES for name in OLD} | files
+        files = {**{f"{directory}/{name}": None for directory in DIRECTORIES for name in OLD}, **files}
     if app and project.form is Form.MANIFESTS:  # its editor shows the file under the revision's name for it
         request = app_pb2.GetAppContentRequest(namespace=project.stage.namespace, name=APP, number=app.current.number)
         (name,) = project.client.call(request, app_pb2.GetAppContentResponse).content.source.files

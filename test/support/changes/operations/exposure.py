@@ -104,7 +104,11 @@ def deploy_outdated_files(project: Project) -> None:
 
 
 @operation(has_sites, is_app, works, weight=6)
-def add_domain(project: Project, audience: str = "") -> None:
+def add_domain(project: Project) -> None:
+    _add_domain(project)
+
+
+def _add_domain(project: Project, audience: str = "") -> None:
     """It may also change the audience of the host in the files."""
     model, routes = project.audiences, _routes(project)
     host = SITE if SITE in routes and project.chance.random() < 0.6 else DOMAIN
@@ -239,7 +243,7 @@ def add_phone(project: Project) -> None:
 @operation(is_app, works, lambda project: project.audiences.has(PHONE), _fewer_than(1, "admit_devices"), weight=30)
 def admit_devices(project: Project) -> None:
     """A user who has added a phone wants a site for it next."""
-    add_domain(project, "devices")
+    _add_domain(project, "devices")
 
 
 @operation(lambda project: project.audiences.has(PHONE), weight=0.3)
