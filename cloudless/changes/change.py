@@ -122,7 +122,7 @@ class Intent:
     take_over: bool = False
     accepts_loss: bool = False  # --erase-data, or an approval
     accepts_reach: bool = False  # --allow-wider, or an approval
-    is_commit: bool = False  # its consent is an approval, which has named only what the commit itself changes
+    is_commit: bool = False  # it deploys a commit of the repository that the app follows
     from_console: bool = False  # it deploys files that were written or edited there
     unselected: Collection[Key] = ()  # the workloads that a deployment of some services leaves as they are
     left_behind: Collection[Key] = ()  # resources that have left the source, and stay

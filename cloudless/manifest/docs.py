@@ -156,7 +156,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "memory_bytes": "Memory; above its limit a container is killed. The limit is twice the request by default.",
         "storage_bytes": "Disk space; the limit applies to the container's writable layer.",
         "egress_bps": "Outgoing traffic; containers of a replica share the sum of their limits.",
-        "pids": "Processes and threads. In a container, `exec`, an exec probe and a hook need 8 free ones to start.",
+        "pids": "Processes and threads. To start `exec`, an exec probe or a hook, a container needs room for 8 more.",
     },
     spec.Probe: {
         "http": "Sends an HTTP GET request; status 200 to 399 is a success.",

@@ -316,3 +316,17 @@ async def test_a_script_is_told_the_guess_which_prefers_an_image_port_to_a_datab
     await user.compose_up(project(web={"image": "web:1"}, db={"image": "db:1", "expose": [5432]}))
     assert "note: a.example will lead to service web, port 8000" in await user.fabric.ctl(*ADD, "--anyone")
     assert "will lead" not in await user.fabric.ctl(*ADD, "--user", "ada")
+
+
+@pytest.mark.parametrize(
+    "words",
+    [("app", "rollback", "shop", "--no-wait"), ("domain", "add", "shop", "b.example", "--no-wait", "--anyone")],
+    ids=["rollback", "domain"],
+)
+async def test_consent_outside_a_deployment_does_not_agree_to_an_older_bypass(user, words):
+    for image in ("web:1", "web:2"):
+        assert (await up(user, project(web=web(ports=["8080:80"], image=image)))).is_applied
+    await user.fabric.ctl(*ADD, "--user", "ada")
+    await user.fabric.ctl(*words, "--allow-wider")
+    assert (await up(user, project(web=web()))).is_applied
+    assert not (await up(user, project(web=web(ports=["8080:80"])))).is_applied

@@ -136,7 +136,7 @@ async def test_an_exec_is_retried_if_runc_dies_before_the_command(runtime, monke
     assert "resources.limits.pids" in refused.value.remedy
     passed, said = await probe(runtime, spec, "true", timeout_ms=20_000)
     assert not passed
-    assert "needs 8 free under its process limit" in said, "a probe and a snapshot hook show no remedy"
+    assert "needs room for 8 more processes" in said, "a probe and a snapshot hook show no remedy"
 
 
 async def test_an_exec_whose_command_may_have_run_is_not_retried(runtime, monkeypatch):

@@ -36,7 +36,7 @@ _LOST_EXIT_CODE = 255
 _RUNTIME_FAILED = "OCI runtime exec failed"
 _STARTS_MAX = 8
 # Part of the message, because a probe and a snapshot hook show no remedy.
-_LIKELY_CAUSE = "a command that starts in a container needs 8 free under its process limit"
+_LIKELY_CAUSE = "to start a command, the container needs room for 8 more processes under its limit"
 _ending: set[asyncio.Future[None]] = set()  # execs to kill as soon as containerd is reachable
 
 

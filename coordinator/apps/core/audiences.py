@@ -104,14 +104,16 @@ def _with_bypasses(change: Change, difference: Difference, guard: HostGuard, ope
     """The planner has accepted each new bypass. One that nobody has agreed to is kept only while it exists, or while
     its app is away, so that the unchanged app can return."""
     known = [bypass for bypass in guard.bypasses if bypass.agreed]
-    accepts_all = change.intent.accepts_reach and not change.intent.is_commit
+    # Only a deployment can agree to older bypasses too. Any other consent is for what that change itself opens.
+    intent = change.intent
+    accepts_all = intent.accepts_reach and not (intent.is_commit or intent.is_rollback or intent.is_edit)
     for bypass in islice(difference.search.around(guard), _BYPASSES_MAX):
         if not any(other.covers(bypass.known) for other in known):
             is_agreed = accepts_all or (guard.audience, bypass.known) in opened
             known.append(replace(bypass.known, agreed=is_agreed))
     existed = [bypass.known for bypass in islice(difference.earlier.around(guard), _BYPASSES_MAX)]
-    app, was_running = change.intent.app, any(map(difference.before.workloads, guard.serves))
-    if change.intent.removes_app or not any(change.written.values()):
+    app, was_running = intent.app, any(map(difference.before.workloads, guard.serves))
+    if intent.removes_app or not any(change.written.values()):
         away = [*guard.bypasses, *existed]
     elif app is not None and app.name == guard.app and not was_running:  # it has returned with all that it still has
         away = []

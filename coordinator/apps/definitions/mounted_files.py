@@ -53,8 +53,8 @@ def add_deletions(stage: Stage, app: App, puts: Iterable[Any], content: pb.AppCo
 
 
 def keep_merged(put: Any, stored: PersistentVolume) -> None:
-    """Keeps the record that a volume gets the edits of its directory. A commit is translated without that record, and
-    once it is lost, a client takes a directory that has grown for data."""
+    """Copies the annotation that marks a volume as getting its directory's edits, because a commit never states it.
+    Without it, `compose up` would treat a directory that has grown as data, and stop copying edits."""
     if COMPOSE_CONTENT not in put.metadata.annotations and stored.metadata.annotations.get(COMPOSE_CONTENT) == "merged":
         put.metadata.annotations[COMPOSE_CONTENT] = "merged"
 
