@@ -79,6 +79,24 @@ def is_usable(snapshot: VolumeSnapshot) -> bool:
     return status.phase is SnapshotPhase.READY and not snapshot.deleting and status.trigger is not SnapshotTrigger.MOVE
 
 
+def is_restorable(state: State, snapshot: VolumeSnapshot) -> bool:
+    """Returns whether the snapshot is ready, and not known to be lost or damaged."""
+    repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
+    if repository is None or repository.stranded or not is_usable(snapshot):
+        return False
+    check = repository.check
+    return check is None or not (check.damaged or snapshot.metadata.name in check.damaged_snapshots)
+
+
+def restored_at_ms(state: State, snapshot: VolumeSnapshot) -> int:
+    """Returns when this snapshot last passed a test restore, or 0 if it never has."""
+    repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
+    check = repository.check if repository else None
+    if check is None or check.node_id or check.failure or check.snapshot != snapshot.metadata.name:
+        return 0
+    return check.finished_at_ms
+
+
 def history_of(volume: PersistentVolume) -> str:
     return volume.status.history or volume.status.uid
 
