@@ -40,7 +40,7 @@ class SavedApp(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., digest: _Optional[str] = ..., failure: _Optional[str] = ...) -> None: ...
 
 class PutOffsiteTargetRequest(_message.Message):
-    __slots__ = ("target", "credentials")
+    __slots__ = ("target", "credentials", "keep_credentials")
     class CredentialsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -50,15 +50,19 @@ class PutOffsiteTargetRequest(_message.Message):
         def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
     TARGET_FIELD_NUMBER: _ClassVar[int]
     CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
+    KEEP_CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
     target: OffsiteTarget
     credentials: _containers.ScalarMap[str, bytes]
-    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., credentials: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
+    keep_credentials: bool
+    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., credentials: _Optional[_Mapping[str, bytes]] = ..., keep_credentials: bool = ...) -> None: ...
 
 class PutOffsiteTargetResponse(_message.Message):
-    __slots__ = ("warnings",)
+    __slots__ = ("warnings", "changed_credentials")
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    changed_credentials: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, warnings: _Optional[_Iterable[str]] = ..., changed_credentials: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DeleteOffsiteTargetRequest(_message.Message):
     __slots__ = ()

@@ -79,13 +79,13 @@ def location(
         region=region,
         access_key_id=key_id,
         secret_access_key=secret_key,
-        ca_pem=_read(ca_file) if ca_file else "",
+        ca_pem=read_file(ca_file) if ca_file else "",
     )
 
 
 def _variables(credentials_file: Path, required: tuple[str, ...]) -> list[str]:
     found: dict[str, str] = {}
-    text = _read(credentials_file, remedy=f"it needs the lines {', '.join(f'{name}=VALUE' for name in required)}")
+    text = read_file(credentials_file, remedy=f"it needs the lines {', '.join(f'{name}=VALUE' for name in required)}")
     for number, line in enumerate(text.splitlines(), 1):
         if (assignment := _ASSIGNMENT.match(line)) and (name := assignment[1].upper()) in _VARIABLES:
             try:
@@ -167,7 +167,7 @@ def _one_word(text: str) -> str:
     return word
 
 
-def _read(path: Path, *, remedy: str = "") -> str:
+def read_file(path: Path, *, remedy: str = "") -> str:
     try:
         with path.open("rb") as file:
             data = file.read(_FILE_BYTES_MAX + 1)

@@ -22,14 +22,27 @@ from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, CLU
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.coordinator.volumes.core.protection import KEEP_DAYS_MAX, OffsiteTarget, SavedApp, protection_of
+from cloudless.coordinator.volumes.core.protection import (
+    KEEP_DAYS,
+    KEEP_DAYS_MAX,
+    OFFSITE_RECENT,
+    OffsiteTarget,
+    SavedApp,
+    offsite_for,
+    protection_of,
+)
+from cloudless.coordinator.volumes.core.snapshots import own_snapshots
+from cloudless.coordinator.volumes.snapshots import default_snapshots
 from cloudless.core.replacing import replace
 from cloudless.core.violations import Violation
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
 from cloudless.resources.app.model import App
+from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.policy import SnapshotPolicy, destination_violations, policy_violations
+from cloudless.resources.volumesnapshot.model import SnapshotPhase
 from cloudless.s3 import probe
 from cloudless.s3.endpoint import S3Directory
+from cloudless.wording import counted, listed
 
 _BUCKET: Final = "BUCKET"  # beside the credentials: the endpoint and bucket that they are for
 _CHANGED: Final = (
@@ -63,11 +76,33 @@ def setting(state: State, envelope: Envelope, target: OffsiteTarget, given: Mapp
     )
 
 
+def shortening(state: State, before: OffsiteTarget, after: OffsiteTarget) -> str:
+    """Describes what a shorter retention deletes; empty if the retention is not shorter."""
+    old_days, days = before.keep_days or KEEP_DAYS, after.keep_days or KEEP_DAYS
+    if days >= old_days:
+        return ""
+    expiring = []
+    for volume in state.table(PersistentVolume).values():
+        ready = [each for each in own_snapshots(state, volume) if each.status.phase is SnapshotPhase.READY]
+        daily = default_snapshots.daily(state, volume, ready) if offsite_for(state, volume) else []
+        expiring += [each for each in daily[days:] if each not in ready[-OFFSITE_RECENT:]]
+    names = listed(sorted({f"{each.metadata.namespace}/{each.spec.volume}" for each in expiring}))
+    now = f"{counted(len(expiring), 'snapshot')} of {names} now" if expiring else "none of a volume yet"
+    return f"the retention falls from {old_days} to {counted(days, 'day')}, which deletes older snapshots: {now}"
+
+
 class Offsite(BaseHandlers):
     async def PutOffsiteTarget(self, request: pb.PutOffsiteTargetRequest, context: Any) -> pb.PutOffsiteTargetResponse:
         backend, target = self._backend, from_proto(request.target, OffsiteTarget)
         refuse_violations(violations(target))
-        values, envelope = destinations.given(request.credentials), Envelope.of(backend.keyring)
+        await backend.store.read_barrier()
+        state, envelope = backend.state, Envelope.of(backend.keyring)
+        before = protection_of(state).offsite
+        earlier = destinations.credentials(state, envelope, "", before.destination, now_ms=0) if before else {}
+        # Keys are never sent to another server than the one that they were given for.
+        keeps = request.keep_credentials and before and before.destination.endpoint == target.destination.endpoint
+        merged = {**(earlier if keeps else {}), **request.credentials}
+        values = destinations.given({name: value for name, value in merged.items() if value})
 
         def try_bucket() -> str:
             with contextlib.closing(S3Directory(destinations.location(target.destination, values))) as directory:
@@ -79,12 +114,13 @@ class Offsite(BaseHandlers):
             raise FailedPrecondition(
                 f"{error.message}; nothing was changed", reason=error.reason, remedy=error.remedy
             ) from None
-        await backend.store.read_barrier()
-        if (before := protection_of(backend.state).offsite) is not None:
-            earlier = destinations.credentials(backend.state, envelope, "", before.destination, now_ms=0)
-            warnings.append(_CHANGED if earlier["PASSWORD"] != values["PASSWORD"] else "")
+        changed = sorted(name for name in {*values, *earlier} - {_BUCKET} if values.get(name) != earlier.get(name))
+        if before is not None:
+            warnings += (_CHANGED * ("PASSWORD" in changed), shortening(backend.state, before, target))
         await backend.write_prepared(lambda state: setting(state, envelope, target, values))
-        return pb.PutOffsiteTargetResponse(warnings=filter(None, warnings))
+        return pb.PutOffsiteTargetResponse(
+            warnings=filter(None, warnings), changed_credentials=changed if before else ()
+        )
 
     async def DeleteOffsiteTarget(
         self, request: pb.DeleteOffsiteTargetRequest, context: Any

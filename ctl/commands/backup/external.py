@@ -46,15 +46,21 @@ IncludeDeleted = Annotated[
 ]
 
 
+def bucket_and_prefix(url: str) -> tuple[str, str]:
+    """Raises InvalidArgument."""
+    bucket, _, prefix = url.removeprefix("s3://").partition("/")
+    if not url.startswith("s3://") or not bucket:
+        raise usage("the bucket must look like s3://BUCKET/PREFIX")
+    return bucket, prefix
+
+
 def destination(
     url: str, endpoint: str, credentials_file: Path, region: str, ca_file: Path | None, *, is_new: bool = False
 ) -> Destination:
     """`is_new`: the user chooses the password now. Raises InvalidArgument."""
     from cloudless.backups.control_plane import remote
 
-    bucket, _, prefix = url.removeprefix("s3://").partition("/")
-    if not url.startswith("s3://") or not bucket:
-        raise usage("the bucket must look like s3://BUCKET/PREFIX")
+    bucket, prefix = bucket_and_prefix(url)
     try:
         return remote.destination(
             endpoint=endpoint,

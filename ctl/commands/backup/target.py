@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 import typer
 
@@ -23,6 +23,19 @@ from cloudless.wording import counted
 _TEST_MS: Final = 300_000  # an endpoint that does not answer takes its time to fail
 _POLL_S: Final = 0.5
 _EXAMPLE: Final = "cloudlessctl backup target s3://BUCKET --endpoint URL --credentials-file s3.env"
+_REGION, _SCHEDULE, _KEEP_DAYS = "us-east-1", "hourly", 14  # where the target states none
+
+
+class _Flags(NamedTuple):
+    """The settings that the user has named. Each default means that the setting stays as it is."""
+
+    url: str = ""
+    endpoint: str = ""
+    credentials_file: Path | None = None
+    region: str = ""
+    ca_file: Path | None = None
+    schedule: str = ""
+    keep_days: int | None = None
 
 
 @command("target")
@@ -32,14 +45,17 @@ def target(
     url: Annotated[str, typer.Argument(metavar="[s3://BUCKET[/PREFIX]]")] = "",
     endpoint: external.Endpoint = "",
     credentials_file: external.OptionalCredentialsFile = None,
-    region: external.Region = "us-east-1",
+    region: Annotated[
+        str, typer.Option("--region", metavar="REGION", help="The bucket's region.  [default: us-east-1]")
+    ] = "",
     ca_file: external.CaFile = None,
     schedule: Annotated[
         str, typer.Option("--schedule", metavar="CRON", help="For volumes that have none.  [default: hourly]")
     ] = "",
     keep_days: Annotated[
-        int, typer.Option("--keep-days", metavar="N", min=0, help="Days of which it keeps a snapshot.  [default: 14]")
-    ] = 0,
+        int | None,
+        typer.Option("--keep-days", metavar="N", min=0, help="Days of which it keeps a snapshot.  [default: 14]"),
+    ] = None,
     remove: Annotated[bool, typer.Option("--remove", help="Make no further off-site copies.")] = False,
     wait: Annotated[bool, typer.Option("--wait", help="Wait until all that it covers has a copy there.")] = False,
     timeout: options.Timeout = "48h",
@@ -52,57 +68,74 @@ def target(
     `backup restore-data` brings the apps back on a new one.
 
     A volume keeps a destination of its own, and `protection: none` exempts it. Buckets and imported or built images are
-    not covered; the output lists them. To change the keys or the password, run the command again.
+    not covered; the output lists them.
+
+    On a fabric that has a target, the command changes only what you name, and the defaults do not apply.
 
     \b
     cloudlessctl backup target s3://backups --endpoint https://s3.example.com --credentials-file s3.env
     cloudlessctl backup target --wait
+    cloudlessctl backup target --keep-days 90
+    cloudlessctl backup target --credentials-file new.env
     """
     timeout_ms = duration_ms(timeout, "--timeout")
-    if bool(url) != bool(endpoint) or bool(url) != bool(credentials_file) or ((schedule or keep_days) and not url):
-        raise usage("a target needs its URL, --endpoint and --credentials-file", f"write: {_EXAMPLE}")
-    if remove and (url or wait):
+    given = _Flags(url, endpoint.rstrip("/"), credentials_file, region, ca_file, schedule, keep_days)
+    if remove and (given != _Flags() or wait):
         raise usage("--remove takes no other arguments")
     if remove:
         rpc.DeleteOffsiteTarget(app.client, pb.DeleteOffsiteTargetRequest())
         app.note("note: nothing was deleted, but scheduled snapshots in the bucket expire as newer ones are taken")
-    if credentials_file is not None:
-        _set(
-            app,
-            url,
-            endpoint,
-            credentials_file,
-            region,
-            ca_file,
-            pb.OffsiteTarget(schedule=schedule, keep_days=keep_days),
-        )
+    changes = _set(app, given) if given != _Flags() else []
     status = _copied(app, timeout_ms) if wait else rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest())
-    formats.print_result(app, format, formats.plain(status), *map(table.safe, _lines(status)))
+    data = formats.plain(status) | {"changes": changes}
+    formats.print_result(app, format, data, *map(table.safe, (*changes, *_lines(status))))
 
 
-def _set(
-    app: App,
-    url: str,
-    endpoint: str,
-    credentials_file: Path,
-    region: str,
-    ca_file: Path | None,
-    wanted: pb.OffsiteTarget,
-) -> None:
-    at = external.destination(url, endpoint, credentials_file, region, ca_file, is_new=True)
-    to, location = wanted.destination, at.location
-    to.endpoint, to.bucket, to.prefix, to.region = (
-        endpoint.rstrip("/"),
-        location.bucket,
-        location.prefix.strip("/"),
-        region,
-    )
-    request = pb.PutOffsiteTargetRequest(target=wanted, credentials=external.credentials(at))
-    for warning in rpc.PutOffsiteTarget(app.client, request, timeout_ms=_TEST_MS).warnings:
+def _set(app: App, given: _Flags) -> list[str]:
+    """Returns a line for each change of an existing target."""
+    from cloudless.backups.control_plane import remote
+
+    status = rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest(omit_coverage=True))
+    before = status.target if status.HasField("target") else None
+    if before is None and not (given.url and given.endpoint and given.credentials_file):
+        raise usage("a new target needs its URL, --endpoint and --credentials-file", f"write: {_EXAMPLE}")
+    request = pb.PutOffsiteTargetRequest(target=before, keep_credentials=True)
+    wanted, to = request.target, request.target.destination
+    if given.endpoint not in ("", to.endpoint) and given.credentials_file is None:
+        raise usage("another endpoint needs its own keys", "add --credentials-file")
+    to.endpoint, to.region = given.endpoint or to.endpoint, given.region or (to.region if before else _REGION)
+    if given.url:
+        to.bucket, prefix = external.bucket_and_prefix(given.url)
+        to.prefix = prefix.strip("/")
+    wanted.schedule = "" if given.schedule == _SCHEDULE else given.schedule or wanted.schedule
+    wanted.keep_days = wanted.keep_days if given.keep_days is None else given.keep_days
+    if given.credentials_file is not None:
+        at = external.destination(
+            f"s3://{to.bucket}", to.endpoint, given.credentials_file, to.region, None, is_new=True
+        )
+        request.credentials.update(external.credentials(at))
+    if given.ca_file is not None:
+        request.credentials["CA_PEM"] = remote.read_file(given.ca_file).encode()
+    answer = rpc.PutOffsiteTarget(app.client, request, timeout_ms=_TEST_MS)
+    for warning in answer.warnings:
         app.note(f"warning: {warning}")
-    app.note(
-        f"note: the bucket passed its test. Keep {credentials_file} outside the fabric: no copy can be read without it"
-    )
+    keep = f". Keep {given.credentials_file} outside the fabric: no copy can be read without it"
+    app.note(f"note: the bucket passed its test{keep if given.credentials_file else ''}")
+    if before is None:
+        return []
+    old, new = _settings(before), _settings(wanted)
+    changes = [f"Changed the {name} from {old[name]} to {new[name]}." for name in new if old[name] != new[name]]
+    return [*changes, *(f"Changed {name}." for name in answer.changed_credentials)] or ["No setting has changed."]
+
+
+def _settings(target: pb.OffsiteTarget) -> dict[str, str]:
+    to = target.destination
+    return {
+        "address": f"s3://{to.bucket}/{to.prefix} at {to.endpoint}",
+        "region": to.region or _REGION,
+        "schedule": target.schedule or _SCHEDULE,
+        "retention": counted(target.keep_days or _KEEP_DAYS, "day"),
+    }
 
 
 def _copied(app: App, timeout_ms: int) -> pb.GetOffsiteStatusResponse:
@@ -134,8 +167,10 @@ def _lines(status: pb.GetOffsiteStatusResponse) -> list[str]:
     if not status.HasField("target"):
         return [f"The fabric has no off-site target. To set one: {_EXAMPLE}"]
     to, apps = status.target.destination, counted(status.covered_apps, "app")
+    settings = _settings(status.target)
     lines = [
         f"The off-site target is s3://{to.bucket}/{to.prefix} at {to.endpoint}.",
+        *(f"  {name + ':':<11}{settings[name]}" for name in ("region", "schedule", "retention")),
         f"It covers {apps} and {counted(status.covered_volumes, 'volume')}, and later ones.",
     ]
     for title, gaps in (("Not copied yet:", status.pending), ("Not covered:", status.uncovered)):

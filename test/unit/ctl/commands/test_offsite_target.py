@@ -88,6 +88,30 @@ def test_each_fault_of_a_target_has_its_own_error_and_changes_nothing(ctl, backu
     assert "has no off-site target" in ctl("backup", "target").out
 
 
+def test_a_repeated_command_changes_only_what_it_names(ctl, backup, tmp_path):
+    def target():
+        return json.loads(ctl("backup", "target", "-o", "json").out)["target"]
+
+    assert "a new target needs" in ctl("backup", "target", "--keep-days", "90").err
+    backup("target", "--keep-days", "180", "--schedule", "@daily", "--region", "eu-west-1")
+    first = target()
+    assert "No setting has changed" in backup("target").out
+    assert target() == first
+
+    outcome = ctl("backup", "target", "--keep-days", "90")
+    assert "Changed the retention from 180 days to 90 days" in outcome.out
+    assert all(text in outcome.out for text in ("eu-west-1", "@daily", "s3://backups/home"))
+    assert "falls from 180 to 90 days, which deletes older snapshots" in outcome.err
+    assert target() == first | {"keepDays": 90}
+
+    file = tmp_path / "s3.env"
+    file.write_text(file.read_text().replace(PASSWORD, OTHER_PASSWORD))
+    assert "Changed PASSWORD." in ctl("backup", "target", "--credentials-file", str(file)).out
+    assert [target()[key] for key in ("keepDays", "schedule")] == [90, "@daily"]
+    assert "from @daily to hourly" in ctl("backup", "target", "--schedule", "hourly").out
+    assert "needs its own keys" in ctl("backup", "target", "--endpoint", "http://127.0.0.1:1").err
+
+
 def test_only_an_admin_sets_it_and_no_user_can_read_or_borrow_its_keys(ctl, control, backup, bucket, apply, tmp_path):
     assert backup("target").code == 0
     assert not bucket.stored
