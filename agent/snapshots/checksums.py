@@ -12,7 +12,7 @@ import os
 import secrets
 import sqlite3
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -222,6 +222,13 @@ class Recording:
             self._store()
         found = digests(data, self._checksums.seed) if found is None else found
         self._part, self._group = part, self._group.ljust(block * DIGEST_BYTES, HOLE[:1]) + found
+
+    def adopt(self, groups: Iterable[tuple[int, bytes]]) -> None:
+        """Takes the digests of all groups by their numbers, in place of `add`."""
+        for part, found in groups:
+            self._store()
+            count = max(0, -(-(self._status.st_size - part * GROUP_BYTES) // BLOCK_BYTES))
+            self._part, self._group = part, found[: count * DIGEST_BYTES]
 
     def end(self, *, keep: bool) -> None:
         if keep and self._is_aligned:

@@ -38,17 +38,29 @@ class Moment:
 
 @contextlib.contextmanager
 def taken(
-    listing: Listing, freezer: Freezer, inspector: Inspector, volume: Path, lacks: Callable[[os.stat_result], bool]
+    listing: Listing,
+    freezer: Freezer,
+    inspector: Inspector,
+    volume: Path,
+    lacks: Callable[[os.stat_result], bool],
+    *,
+    earlier: Callable[[int], int | None] | None = None,
 ) -> Iterator[Moment]:
     """Afterwards, `listing` is of that moment; do not refresh it. `volume`: its directory on the node's own disk.
-    `lacks`: whether a file's data must be set aside. Blocks. Raises CloudlessError, OSError."""
+    `lacks`: whether a file's data must be set aside. `earlier`: see `Clones`. Blocks.
+    Raises CloudlessError, OSError."""
     tree, busy = listing.tree, listing.files(lacks)
     for path, status in busy.items():
         inspector.examine(path, status)
-    with contextlib.closing(reflinks.Clones(tree.top)) as clones, contextlib.closing(staging.Stage(volume)) as stage:
+    with (
+        contextlib.closing(reflinks.Clones(tree.top, earlier=earlier)) as clones,
+        contextlib.closing(staging.Stage(volume)) as stage,
+    ):
         freezer.sync()
         listing.prepare_pause()
         clones.add_largest(tree, [(path[:-1], path[-1], status) for path, status in busy.items()])
+        if clones.descriptors():
+            freezer.sync()  # what was written during the cloning would be synced in the pause
         with turn(tree.top, volume), _naming_missing_space(clones):
             touched = set(listing.refresh())
             listing.read_xattrs(touched)
@@ -58,8 +70,10 @@ def taken(
                 for path, status in listing.files(lacks, among=touched).items():
                     with tree.opened(path[:-1], path[-1]) as file:
                         skipped = unreadable(inspector.checksums.findings.get(status.st_ino))
-                        clone = clones.get(status.st_ino)
-                        segments = stage.add(file, status.st_size, clone=clone, skipped=skipped, check=check)
+                        clone, shared = clones.get(status.st_ino), clones.shared(status.st_ino, file)
+                        segments = stage.add(
+                            file, status.st_size, clone=clone, shared=shared, skipped=skipped, check=check
+                        )
                     staged.append(Staged(path, status, segments))
                 own_files = notes.read(tree)
         yield Moment(barrier_ns, staged, own_files, clones)

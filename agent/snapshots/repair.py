@@ -22,8 +22,10 @@ from cloudless.agent.snapshots.tree import Range, Tree, unless_changed, write_al
 from cloudless.backups.repository.manifest import Entry, Parents
 from cloudless.backups.repository.repository import Reference, Repository
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 
 _CAPABILITIES: Final = "security.capability"  # every write removes it
+_UNSHARE_RANGE: Final = 0x41  # FALLOC_FL_UNSHARE_RANGE | FALLOC_FL_KEEP_SIZE
 
 Source = Callable[[int, Finding, Range], Iterable[bytes]]
 """The versions that another copy has of a range of the damaged file with this inode. A range is within one group."""
@@ -57,7 +59,7 @@ def accept(checksums: Checksums, tree: Tree) -> None:
         size = os.fstat(file).st_size
         zeros = {each.offset: bytes(min(BLOCK_BYTES, size - each.offset)) for each in finding.blocks if not each.bad}
         checksums.forget(inode)
-        _write(checksums, finding, file, zeros)
+        _write(checksums, finding, file, zeros, unshare=True)
         checksums.set_finding(inode, None)
     checksums.set_note("missing", 0)
     checksums.publish()
@@ -106,8 +108,11 @@ def _has_writer(file: int) -> bool:
     return False
 
 
-def _write(checksums: Checksums, finding: Finding, file: int, blocks: dict[int, bytes]) -> None:
-    """The file keeps its mtime. Its ctime changes, so the other copies compare it again."""
+def _write(
+    checksums: Checksums, finding: Finding, file: int, blocks: dict[int, bytes], *, unshare: bool = False
+) -> None:
+    """The file keeps its mtime. Its ctime changes, so the other copies compare it again. `unshare`: also moves the
+    other damaged blocks, because a round skips those that a file still shares with its held clone."""
     before = os.fstat(file)
     # Reading the source took time, in which the application may have rewritten a block.
     present = inspection.review(checksums, file, finding.path, before)
@@ -117,6 +122,9 @@ def _write(checksums: Checksums, finding: Finding, file: int, blocks: dict[int, 
         capabilities = os.getxattr(writable, _CAPABILITIES) if _CAPABILITIES in os.listxattr(writable) else None
         for offset in sorted(offsets & blocks.keys()):
             write_all(writable, blocks[offset][: max(0, before.st_size - offset)], offset)
+        for offset in sorted(offsets - blocks.keys()) if unshare else ():
+            with contextlib.suppress(OSError):  # a file system without clones
+                linux.allocate(writable, offset, offset + BLOCK_BYTES, mode=_UNSHARE_RANGE)
         if capabilities is not None:
             os.setxattr(writable, _CAPABILITIES, capabilities)
         os.utime(writable, ns=(before.st_atime_ns, before.st_mtime_ns))

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cloudless.agent.snapshots import reflinks, tree
+from cloudless.agent.snapshots import tree
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 
@@ -45,11 +45,19 @@ class Stage:
         self._file.close()
 
     def add(
-        self, file: int, size: int, *, clone: int | None, skipped: list[tree.Range], check: Callable[[], None]
+        self,
+        file: int,
+        size: int,
+        *,
+        clone: int | None,
+        shared: list[tree.Range],
+        skipped: list[tree.Range],
+        check: Callable[[], None],
     ) -> list[Segment]:
-        """Copies the data of `file` that `clone` does not have. Raises FailedPrecondition (NodeDiskFull), OSError."""
+        """Copies the data of `file` outside the ranges that it shares with `clone`.
+        Raises FailedPrecondition (NodeDiskFull), OSError."""
         data = tree.without(tree.data_ranges(file, size), skipped)
-        changed = data if clone is None else tree.without(data, reflinks.shared_ranges(file, clone))
+        changed = tree.without(data, shared)
         segments = [] if clone is None else [Segment(*each, clone, each[0]) for each in tree.without(data, changed)]
         for start, end in changed:
             if self.size_bytes + end - start > self._bytes_max:

@@ -1,16 +1,20 @@
 """PostgreSQL with a standby: what the rounds cost pgbench, and the time of a failover, with 50 MiB and with 5 GiB.
 
 Both nodes share this machine's cores and disk, so pgbench pays for the target's work too. A turn lasts for the default
-interval. One with a standby has one round, which carries the changes of the turn before it.
+interval. The turns without a standby come first, because a standby also costs between its rounds. Each later turn has
+one round, which carries the changes of the turn before it. The bytes that a round reads are all that the kernel counts
+for an agent and its workers. The bytes that changed are the blocks in which the standby's files differ afterwards.
 
 For a failover, the node's agent and containers are killed under a fixed load, some seconds after a round. The time
-runs from `volume failover --now` until a transaction commits. It needs 16 GiB of disk space.
+runs from `volume failover --now` until a transaction commits. It needs 20 GiB of disk space.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import functools
+import itertools
 import json
 import os
 import re
@@ -24,6 +28,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from cloudless.agent.snapshots import blocks
+from cloudless.agent.volumes.images import MOUNT
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
@@ -34,15 +40,17 @@ from cloudless.testing.images.postgres_image import DATA, build_postgres_image, 
 IMAGE, TAG = "cloudless.local/postgres:bench", "benchsb"
 SETTINGS = {"owner-disk": "16Gi", "device-class": "server"}
 NODES = {f"n{index}": AgentPlan(f"n{index}", index, runtimes=("containerd",), settings=SETTINGS) for index in (1, 2)}
-SCALES = {"50 MiB": 3, "5 GiB": 342}
+SCALES = {"50 MiB": 3, "1 GiB": 68, "5 GiB": 342}
+DEFAULT_SIZES = ("50 MiB", "5 GiB")
 INTERVAL_S, CLIENTS, RATE = 60, 8, 200
-COST_MAX, FAILOVER_RATIO_MAX = 0.1, 1.5
+COST_MAX, FAILOVER_RATIO_MAX, READ_RATIO_MAX = 0.1, 1.5, 4
 WAIT = ("--timeout", "900s")
 
 
 class Database:
     def __init__(self, fabric: LocalFabric, scale: int) -> None:
-        self.fabric, self._size = fabric, f"{scale * 16 + 2300}Mi"
+        # The blocks that are rewritten between two rounds take space twice.
+        self.fabric, self._size = fabric, f"{scale * 24 + 2300}Mi"
         self.set_interval(None)
         container = {
             "name": "db",
@@ -113,14 +121,31 @@ class Database:
 
     def turn(self, rounds: list[dict[str, Any]] | None = None) -> float:
         """Transactions per second; with `rounds`, beside a round, which it adds."""
+        self.checkpoint()
         with self.pgbench("--no-vacuum", f"--client={CLIENTS}", f"--time={INTERVAL_S}") as load:
             if rounds is not None:
-                began_s, used_s = time.monotonic(), self._cpu_s()
-                rounds.append(self.sync() | {"s": time.monotonic() - began_s, "cpu": self._cpu_s() - used_s})
+                before, status = self._counters(), self.sync()
+                rounds.append(status | {name: value - before[name] for name, value in self._counters().items()})
             return float(re.findall(r"^tps = ([\d.]+)", load.communicate()[0], re.MULTILINE)[0])
 
-    def _cpu_s(self) -> float:
-        return sum(cpu_s(self.fabric.pid(f"agent-{name}"), children=True) for name in NODES)
+    def _counters(self) -> dict[str, float]:
+        source = self.status()["node"]
+        pids = {"source" if name == source else "target": self.fabric.pid(f"agent-{name}") for name in NODES}
+        # A worker counts once its agent has reaped it.
+        self.fabric.wait_for(lambda: not any(map(_has_worker, pids.values())), what="the workers' end", poll_s=0.2)
+        read = {side: int(Path(f"/proc/{pid}/io").read_text().split()[1]) for side, pid in pids.items()}
+        return read | {"s": time.monotonic(), "cpu": sum(cpu_s(pid, children=True) for pid in pids.values())}
+
+    def standby_digests(self, directory: Path) -> dict[tuple[int, int], bytes]:
+        """Those of the standby's blocks, by inode and group."""
+        (received,) = directory.glob("**/persistent/*/received")
+        found = {}
+        for path in filter(Path.is_file, (received.parent / MOUNT).rglob("*")):
+            with path.open("rb") as file:
+                for part, data in enumerate(iter(functools.partial(file.read, blocks.GROUP_BYTES), b"")):
+                    found[path.stat().st_ino, part] = blocks.digests(data, 0)
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        return found
 
     def fail_over(self) -> tuple[float, float]:
         """The seconds until the volume is on the other node, and until a transaction commits."""
@@ -156,15 +181,30 @@ def power_off(fabric: LocalFabric, node: str) -> None:
                 os.kill(int(process.name), signal.SIGKILL)
 
 
-def measure_cost(report: Report, name: str, database: Database, turns: int) -> None:
-    without, beside, rounds = [], [], []
+def _has_worker(pid: int) -> bool:
+    return (
+        subprocess.run(["pgrep", "-P", str(pid), "-f", "sync.worker"], capture_output=True, check=False).returncode == 0
+    )
+
+
+def changed_bytes(before: dict[tuple[int, int], bytes], after: dict[tuple[int, int], bytes]) -> int:
+    count = 0
+    for key, found in after.items():
+        pairs = itertools.zip_longest(memoryview(found).cast("Q"), memoryview(before.get(key, b"")).cast("Q"))
+        count += sum(new is not None and new != old for new, old in pairs)
+    return count * blocks.BLOCK_BYTES
+
+
+def measure_cost(report: Report, name: str, database: Database, turns: int, directory: Path) -> None:
+    without, beside, rounds = [database.turn() for _ in range(turns)], [], []
+    database.sync()
+    database.turn([])  # the first update reads each changed file whole
+    digests = database.standby_digests(directory)
     for _ in range(turns):
-        database.sync()
-        database.checkpoint()
-        without.append(database.turn())
-        database.checkpoint()
         beside.append(database.turn(rounds))
-        print(name, without[-1], beside[-1], rounds[-1], file=sys.stderr)
+        before, digests = digests, database.standby_digests(directory)
+        rounds[-1]["changed"] = changed_bytes(before, digests)
+        print(name, without, beside[-1], rounds[-1], file=sys.stderr)
     base, met = sample(without, "/s"), statistics.median(beside) >= (1 - COST_MAX) * statistics.median(without)
     report.row(f"{name}: pgbench without rounds", base)
     report.row(f"{name}: pgbench with rounds", sample(beside, "/s"), base=base, bar="at least 0.9", met=met)
@@ -172,6 +212,12 @@ def measure_cost(report: Report, name: str, database: Database, turns: int) -> N
     report.row(f"{name}: its CPU time on both nodes", sample([each["cpu"] for each in rounds], "s"))
     report.row(f"{name}: its pause", sample([each["pauseMs"] for each in rounds]))
     report.row(f"{name}: its traffic", sample([each["transferredBytes"] / 2**20 for each in rounds], "MiB"))
+    changed = sample([each["changed"] / 2**20 for each in rounds], "MiB")
+    report.row(f"{name}: changed", changed)
+    for side in ("source", "target"):
+        read = sample([each[side] / 2**20 for each in rounds], "MiB")
+        met = read.median <= READ_RATIO_MAX * changed.median
+        report.row(f"{name}: read on the {side}", read, base=changed, bar="at most 4", met=met)
 
 
 def measure(directory: Path, asked: argparse.Namespace) -> Report:
@@ -179,10 +225,10 @@ def measure(directory: Path, asked: argparse.Namespace) -> Report:
     plans = list(NODES.values())
     with running_fabric(directory, tag=TAG, agents=plans, subnet_prefix="10.234", in_process_ctl=True) as fabric:
         fabric.ctl("image", "import", str(build_postgres_image(directory / "postgres.tar", IMAGE)))
-        for name in asked.size or SCALES:
+        for name in asked.size or DEFAULT_SIZES:
             database = Database(fabric, SCALES[name])
             if asked.turns:
-                measure_cost(report, name, database, asked.turns)
+                measure_cost(report, name, database, asked.turns, directory)
             if times := [database.fail_over() for _ in range(asked.failovers)]:
                 switched, ready = (sample(each, "s") for each in zip(*times, strict=True))
                 bar, met = ("at most 1.5", ready.median <= FAILOVER_RATIO_MAX * small.median) if small else ("", True)

@@ -15,8 +15,9 @@ from cloudless.agent.snapshots.staging import Segment
 from cloudless.agent.snapshots.sync import wire
 from cloudless.agent.snapshots.sync.index import Index
 from cloudless.agent.snapshots.sync.link import Link
+from cloudless.agent.snapshots.sync.pacing import Pace
 from cloudless.agent.snapshots.sync.plan import Known, joined
-from cloudless.agent.snapshots.sync.records import differences, length
+from cloudless.agent.snapshots.sync.records import differences
 from cloudless.agent.snapshots.sync.wire import FrameKind, Kind, Record
 from cloudless.agent.snapshots.tree import Range, Tree, without
 from cloudless.backups.repository import manifest
@@ -25,11 +26,11 @@ from cloudless.backups.repository.progress import Progress
 
 
 class Comparison:
-    def __init__(self, link: Link, index: Index, progress: Progress) -> None:
+    def __init__(self, link: Link, index: Index, progress: Progress, pace: Pace) -> None:
         self.written: set[int] = set()  # the files of which the target has blocks that it has not applied
         self._link, self._index, self._progress = link, index, progress
         self._batch = wire.Batch(FrameKind.BLOCKS, self._send)
-        self._differing_bytes = 0
+        self._pace = pace
 
     def rebuild(self, tree: Tree, seed: int) -> None:
         """Builds the index from the copy. Each of its files is the base for the one that it was sent from, which may
@@ -75,19 +76,22 @@ class Comparison:
 
     def send(
         self, file: int, size: int, segments: Sequence[Segment], *, kept: list[Range], recording: Recording | None
-    ) -> int:
-        """Sends the blocks in which the file differs from its copy, and returns their bytes. `segments`: all its data.
+    ) -> None:
+        """Sends the blocks in which the file differs from its copy. `segments`: all its data.
         `kept`: whole blocks that are not read, and stay as the copy has them."""
-        index, before_bytes = self._index, self._differing_bytes
+        index = self._index
         covered = [_rounded(each.start, each.end) for each in segments] + [(_rounded(0, size)[1], 2**63)]
         for start, end in without(list(index.groups(file)), blocks.merged(sorted(covered + kept))):
             self._compare(file, start, None, blocks.HOLE * ((end - start) // blocks.BLOCK_BYTES))
-        for offset, data in blocks.pieces(blocks.without(segments, kept)):
-            self._compare(file, offset, data, found := blocks.digests(data, index.seed))
-            if recording is not None:
-                recording.add(offset, data, found)
-            self._progress.done_bytes += len(data)
-        return self._differing_bytes - before_bytes
+        pieces = blocks.pieces(blocks.without(segments, kept))
+        for part, group in itertools.groupby(pieces, lambda piece: piece[0] // blocks.GROUP_BYTES):
+            with index.editing(file, part):
+                for offset, data in group:
+                    self._compare(file, offset, data, found := blocks.digests(data, index.seed))
+                    if recording is not None:
+                        recording.add(offset, data, found)
+                    self._progress.done_bytes += len(data)
+            self._pace.give_way()
 
     def read(self, path: Parents, start: int, end: int) -> bytes:
         """What the copy has there, in one group."""
@@ -102,7 +106,6 @@ class Comparison:
             self.written.add(file)
             for record in differences(file, offset, data, old=old, new=new):
                 self._batch.add(record)
-                self._differing_bytes += length(record)
 
     def _send(self, frame: wire.Frame) -> None:
         self._link.send(frame)

@@ -1,13 +1,11 @@
 """Finds the extents of a large file that changed since the last round, on XFS, without reading the others.
 
-A round keeps the clone that it read. Every later write goes to a new block, so where the next round's clone still has
-the same block, nothing has changed. That fragments the file. One that changes in many places, or is fragmented already,
-is therefore read whole instead, which then costs little more than its changes.
+A round keeps the clone that it read, with only the blocks that the copy now has. Every later write goes to a new block.
+The next round clones those into it, and reads only them.
 """
 
 from __future__ import annotations
 
-import itertools
 import os
 import socket
 from collections.abc import Container, Sequence
@@ -17,13 +15,10 @@ from cloudless.agent.snapshots import reflinks
 from cloudless.agent.snapshots.blocks import BLOCK_BYTES, merged
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import Segment
-from cloudless.agent.snapshots.tree import Range, allocated, without
+from cloudless.agent.snapshots.tree import Range, allocated, punch_hole, without
 from cloudless.agent.volumes import held_clones
-from cloudless.host import linux
 
 FILE_BYTES_MIN: Final = 32 * 2**20  # reading less takes no longer than a process needs to start
-CHANGED_SHARE_MAX: Final = 1 / 16
-EXTENTS_MAX: Final = 16384  # cloning a file blocks its writers, for some 10 microseconds an extent
 
 
 class EarlierClones:
@@ -48,26 +43,40 @@ class EarlierClones:
         """Whether a changed file should be read from a clone. `copied`: the inodes that the copy has a version of."""
         return status.st_ino in copied and allocated(status) >= FILE_BYTES_MIN
 
-    def unchanged(self, inode: int, clone: int | None, segments: Sequence[Segment]) -> list[Range]:
-        """The whole blocks of `segments` that are as in the last round."""
-        if clone is None or (earlier := self._clones.get(inode)) is None:
-            return []
-        whole = min(os.fstat(each).st_size for each in (clone, earlier)) // BLOCK_BYTES * BLOCK_BYTES
-        cloned = merged([each[:2] for each in segments if each.source == clone])
-        other = [*without(cloned, merged(reflinks.shared_ranges(clone, earlier))), (whole, 2**63)]
-        same = without(cloned, merged(sorted(other)))
-        return [(start, end // BLOCK_BYTES * BLOCK_BYTES) for start, end in same if end - start >= BLOCK_BYTES]
+    def take(self, inode: int) -> int | None:
+        return self._clones.take(inode)
 
-    def replace(self, status: os.stat_result, clone: int | None, sent_bytes: int) -> None:
-        """Call when a file has been sent from this clone, if any."""
-        self._clones.release(status.st_ino)
-        size = allocated(status)
-        if clone is None or size < FILE_BYTES_MIN or sent_bytes > CHANGED_SHARE_MAX * size:
+    def release(self, inode: int) -> None:
+        self._clones.release(inode)
+
+    def keep(self, status: os.stat_result, clone: int | None, segments: Sequence[Segment]) -> None:
+        """Call when a file has been sent from these segments."""
+        if clone is None or allocated(status) < FILE_BYTES_MIN:
             return
-        if next(itertools.islice(linux.extents(clone), EXTENTS_MAX, None), None) is None:
+        # The application could clone a replaced block back into the file, where it must not pass for the copy's.
+        try:
+            for start, end in without([(0, os.fstat(clone).st_size)], _cloned(clone, segments)):
+                punch_hole(clone, start, end)
+            os.posix_fadvise(clone, 0, 0, os.POSIX_FADV_DONTNEED)  # the application needs the page cache more
             self._clones.put(status.st_ino, os.dup(clone))
+        except OSError:
+            return  # the next round reads the whole file
 
     def commit(self, token: str, listing: Listing) -> None:
         """Without it, the next round has none."""
         present = [each for each in self._clones.descriptors().items() if listing.paths_of(each[0])]
         held_clones.send(self._agent, held_clones.Held(token, dict(present[-held_clones.FILES_MAX :])))
+
+
+def unchanged(clones: reflinks.Clones, inode: int, segments: Sequence[Segment]) -> list[Range]:
+    """The whole blocks of `segments` that are as in the last round."""
+    if (clone := clones.get(inode)) is None or not (kept := clones.kept[inode]):
+        return []
+    os.posix_fadvise(clone, 0, 0, os.POSIX_FADV_RANDOM)  # or the kernel would read the others ahead
+    return without(kept, without([(0, 2**63)], _cloned(clone, segments)))
+
+
+def _cloned(clone: int, segments: Sequence[Segment]) -> list[Range]:
+    """The whole blocks that are read from the clone."""
+    ranges = merged([each[:2] for each in segments if each.source == clone])
+    return [(start, end // BLOCK_BYTES * BLOCK_BYTES) for start, end in ranges if end - start >= BLOCK_BYTES]

@@ -56,6 +56,7 @@ class Index:
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
+        self._edited: dict[tuple[int, int], bytes] = {}
         database.executescript(_SCHEMA)
         header = database.execute("SELECT token, seed, boot FROM header WHERE format = ?", [_FORMAT]).fetchone()
         self.token: str = header[0] if header else ""
@@ -83,6 +84,16 @@ class Index:
         self._database.commit()
         self.token, self.listing = token, dict(listing)
 
+    @contextlib.contextmanager
+    def editing(self, file: int, part: int) -> Iterator[None]:
+        """Keeps a group in memory for several calls of `exchange`."""
+        before = self._edited[file, part] = self._group(file, part)
+        try:
+            yield
+        finally:
+            if (after := self._edited.pop((file, part))) != before:
+                self._put(file, part, after)
+
     def exchange(self, file: int, offset: int, new: bytes) -> bytes:
         """Stores the digests of the blocks from `offset` on, which are in one group. Returns the earlier ones."""
         part, block = divmod(offset // BLOCK_BYTES, _BLOCKS)
@@ -95,6 +106,10 @@ class Index:
     def digest(self, file: int, offset: int) -> bytes:
         part, block = divmod(offset // BLOCK_BYTES, _BLOCKS)
         return self._group(file, part)[block * DIGEST_BYTES : (block + 1) * DIGEST_BYTES] or HOLE
+
+    def digests(self, file: int) -> Iterable[tuple[int, bytes]]:
+        """Those of each group, with its number."""
+        return self._database.execute("SELECT part, digests FROM digests WHERE file = ? ORDER BY part", [file])
 
     def groups(self, file: int) -> Iterable[tuple[int, int]]:
         """The ranges outside which the file has only holes."""
@@ -114,11 +129,15 @@ class Index:
                 self.exchange(file, sizes[file], UNKNOWN)
 
     def _group(self, file: int, part: int) -> bytes:
+        if (file, part) in self._edited:
+            return self._edited[file, part]
         row = self._database.execute("SELECT digests FROM digests WHERE file = ? AND part = ?", [file, part]).fetchone()
         return bytes(row[0]) if row else b""
 
     def _put(self, file: int, part: int, digests: bytes) -> None:
-        if digests == HOLE * (len(digests) // DIGEST_BYTES):
+        if (file, part) in self._edited:
+            self._edited[file, part] = digests
+        elif digests == HOLE * (len(digests) // DIGEST_BYTES):
             self._database.execute("DELETE FROM digests WHERE file = ? AND part = ?", [file, part])
         else:
             upsert = "INSERT INTO digests VALUES (?, ?, ?) ON CONFLICT (file, part) DO UPDATE SET digests = ?"

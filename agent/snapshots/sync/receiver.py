@@ -26,6 +26,7 @@ from cloudless.agent.snapshots.inspection import Disk, read_from_disk
 from cloudless.agent.snapshots.sync import apply, plan, received, state, wire
 from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.link import Link
+from cloudless.agent.snapshots.sync.pacing import REST_S_MAX, Pace
 from cloudless.agent.snapshots.sync.records import digests_of
 from cloudless.agent.snapshots.sync.state import CopyState
 from cloudless.agent.snapshots.sync.wire import Frame, FrameKind, Kind, Record
@@ -58,7 +59,7 @@ class Receiver:
 
     def run(self) -> None:
         """Blocks. Raises CloudlessError, OSError."""
-        self._settle()
+        self._settle(Pace(0))
         held, disk = state.read(self.volume), os.fstatvfs(self.top)
         if self.journal.size_bytes > 2 * (disk.f_blocks * disk.f_frsize + self.growth_bytes):
             self.journal.discard()  # rounds keep failing, and send the same blocks again
@@ -86,7 +87,7 @@ class Receiver:
                 case "fill" if not held.whole:
                     self._fill()
                 case "update":
-                    self._update(held)
+                    self._update(held, Pace(REST_S_MAX if asked.message().get("gives_way") else 0))
                 case _:
                     raise wire.malformed()
 
@@ -157,7 +158,7 @@ class Receiver:
                 "a file is missing from the copy", reason=COPY_DAMAGED, remedy="check the disk of its node"
             )
 
-    def _update(self, held: CopyState) -> None:
+    def _update(self, held: CopyState, pace: Pace) -> None:
         self._next = self.link.receive()
         for frame in self._frames(FrameKind.BLOCKS):
             self.journal.append(frame)
@@ -171,11 +172,15 @@ class Receiver:
                 remedy="free disk space on its node, or ask the owner to lend more",
             )
         self.journal.commit(after, planned)
-        self._settle()
+        self._settle(pace)
 
-    def _settle(self) -> None:
+    def _settle(self, pace: Pace) -> None:
+        def applied(size_bytes: int) -> None:
+            self._mention(done_bytes=size_bytes)
+            pace.give_way()
+
         self._mention(total_bytes=self.journal.size_bytes)
-        self.journal.settle(lambda size_bytes: self._mention(done_bytes=size_bytes))
+        self.journal.settle(applied)
         self.link.say(done_bytes=-1)
 
     def _mention(self, **fields: object) -> None:

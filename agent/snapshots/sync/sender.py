@@ -24,11 +24,12 @@ from cloudless.agent.snapshots.freezer import Freezer
 from cloudless.agent.snapshots.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
-from cloudless.agent.snapshots.sync import plan, wire
+from cloudless.agent.snapshots.sync import extents, plan, wire
 from cloudless.agent.snapshots.sync.comparison import Comparison
 from cloudless.agent.snapshots.sync.extents import EarlierClones
 from cloudless.agent.snapshots.sync.index import Index
 from cloudless.agent.snapshots.sync.link import Link
+from cloudless.agent.snapshots.sync.pacing import REST_S_MAX, Pace
 from cloudless.agent.snapshots.sync.plan import Known, Plan
 from cloudless.agent.snapshots.sync.state import CopyState
 from cloudless.agent.snapshots.tree import Range, allocated, unless_changed
@@ -57,7 +58,9 @@ class Sender:
 
     def __post_init__(self) -> None:
         self._tree, self._checksums = self.listing.tree, self.inspector.checksums
-        self._comparison = Comparison(self.link, self.index, self.progress)
+        self._is_awaited = self.task.moving or self.task.stopped or self.task.ahead or self.task.repair
+        pace = Pace(0 if self._is_awaited else REST_S_MAX)
+        self._comparison = Comparison(self.link, self.index, self.progress, pace)
         self._sent: dict[int, str] = {}  # by inode: the stamp at which the target has all blocks of a file
 
     def run(self) -> None:
@@ -109,7 +112,7 @@ class Sender:
     def _update(self, *, whole: bool) -> None:
         self._comparison.resume()
         self._recall()
-        self.link.say(step="update")
+        self.link.say(step="update", gives_way=not self._is_awaited)
         self.listing.refresh()
         self._account_for_damage()
         listing = self._known()
@@ -159,17 +162,18 @@ class Sender:
 
     def _send_moment(self) -> tuple[dict[Parents, Known], Plan]:
         self.progress.begin("pausing")
-        with moment.taken(self.listing, self.freezer, self.inspector, self.volume, self._lacks) as taken:
-            clones = {one.status.st_ino: taken.clones.get(one.status.st_ino) for one in taken.files}
+        with moment.taken(
+            self.listing, self.freezer, self.inspector, self.volume, self._lacks, earlier=self.earlier.take
+        ) as taken:
             self.progress.begin("sending", sum(part.end - part.start for one in taken.files for part in one.segments))
             for path, status, segments in taken.files:
                 try:
-                    same = self.earlier.unchanged(status.st_ino, clones[status.st_ino], segments)
-                    self.progress.total_bytes -= sum(min(end, status.st_size) - start for start, end in same)
-                    sent_bytes = self._send_file(path, status, segments, taken.barrier_ns, same=same)
+                    same = extents.unchanged(taken.clones, status.st_ino, segments)
+                    self.progress.total_bytes -= sum(end - start for start, end in same)
+                    self._send_file(path, status, segments, taken.barrier_ns, same=same)
                 finally:
                     taken.clones.check()
-                self.earlier.replace(status, clones[status.st_ino], sent_bytes)
+                self.earlier.keep(status, taken.clones.get(status.st_ino), segments)
                 taken.clones.release(status.st_ino)
         listing = self._known()
         racing = [path for path, status in self.listing.statuses.items() if not is_before(status, taken.barrier_ns)]
@@ -194,8 +198,9 @@ class Sender:
 
     def _send_file(
         self, path: Parents, status: os.stat_result, segments: list[Segment], barrier_ns: int, *, same: list[Range]
-    ) -> int:
-        """Where the file is damaged and the copy is not, the copy stays as it is. Returns the bytes that differed."""
+    ) -> None:
+        """Where the file is damaged and the copy is not, the copy stays as it is."""
+        self.earlier.release(status.st_ino)
         finding, kept = self.inspector.examine(path, status), same
         if finding is not None:
             good = inspection.ranges_of(each for each in finding.blocks if self._copy_has(status.st_ino, each))
@@ -203,8 +208,12 @@ class Sender:
                 blocks.merged(sorted(same + good)),
                 blocks.without(segments, inspection.unreadable(finding)),
             )
-        with self.inspector.recording(status, whole=not same and is_before(status, barrier_ns)) as recording:
-            return self._comparison.send(status.st_ino, status.st_size, segments, kept=kept, recording=recording)
+        with self.inspector.recording(status, whole=is_before(status, barrier_ns)) as recording:
+            self._comparison.send(
+                status.st_ino, status.st_size, segments, kept=kept, recording=None if same else recording
+            )
+            if same and recording is not None:  # the index has the digests of the blocks that were not read
+                recording.adopt(self.index.digests(status.st_ino))
 
     def _copy_has(self, inode: int, block: BadBlock) -> bool:
         return self.index.digest(inode, block.offset) == block.good

@@ -6,18 +6,20 @@ import contextlib
 import mmap
 import os
 import random
+import subprocess
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from cloudless.agent.snapshots import checksums, listing, moment, reflinks, staging
+from cloudless.agent.snapshots import checksums, listing, moment, reflinks, repair, staging
 from cloudless.agent.snapshots.freezer import Freezer
 from cloudless.agent.snapshots.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
-from cloudless.agent.snapshots.sync import extents
-from cloudless.agent.snapshots.tree import Tree
+from cloudless.agent.snapshots.sync import extents, pacing
+from cloudless.agent.snapshots.tree import Tree, punch_hole
 from cloudless.agent.volumes import held_clones
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.errors import FailedPrecondition
@@ -215,3 +217,83 @@ def test_a_pause_that_is_too_long_names_missing_space(
             pass
     assert raised.value.reason == "PauseExceeded"
     assert remedy in raised.value.remedy
+
+
+@pytest.mark.parametrize("every", [2, 8])
+def test_a_round_reads_what_changed_however_much_that_is(
+    table: Pair, monkeypatch: pytest.MonkeyPatch, every: int
+) -> None:
+    path, read, pread = table.source / "table", [], os.pread
+    monkeypatch.setattr(os, "pread", lambda file, length, at: (read.append(length), pread(file, length, at))[1])
+    for step in range(3):
+        pages = range(step * 8192, 8 * MIB, every * 8192)
+        with opened(path, os.O_WRONLY) as file:
+            for offset in pages:
+                os.pwrite(file, bytes([step + 1]) * 8192, offset)
+        read.clear()
+        table.round()
+        assert len(pages) * 8192 <= sum(read) <= len(pages) * 8192 + 4096
+        table.assert_equal()
+
+
+@pytest.mark.parametrize("seed", range(max(2, repetitions(40))))
+def test_a_held_clone_follows_every_kind_of_change(table: Pair, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    rng, path, add = random.Random(seed), table.source / "table", reflinks.Clones.add
+    subprocess.run(["cp", "--reflink=always", path, saved := table.source / "saved"], check=True)
+
+    def change() -> None:
+        start, length = rng.randrange(2048) * 4096, rng.randrange(1, 200) * 4096
+        with opened(path, os.O_RDWR) as file, opened(saved, os.O_RDONLY) as earlier:
+            match rng.randrange(5):
+                case 0:
+                    os.ftruncate(file, 6 * MIB + rng.randrange(3 * MIB))
+                case 1:
+                    punch_hole(file, start, start + length // 4)
+                case 2:
+                    os.copy_file_range(earlier, file, 6 * MIB, 0, 0)  # brings the earlier blocks back
+                case _:
+                    os.pwrite(file, rng.randbytes(length), start + rng.randrange(4096))
+
+    monkeypatch.setattr(reflinks.Clones, "add", lambda *given: (add(*given), change())[0])
+    for _ in range(8):
+        change()
+        table.round()
+        table.assert_equal()
+
+
+def test_a_file_that_a_round_read_in_parts_has_checksums(table: Pair) -> None:
+    overwrite(path := table.source / "table", 3 * MIB, b"a row")
+    time.sleep(0.02)
+    table.round()
+    rot(path, 5 * MIB)
+    with (
+        opened(table.source.parent, os.O_DIRECTORY) as top,
+        contextlib.closing(Tree(top)) as tree,
+        checksums.opened(table.source.parent.parent) as known,
+    ):
+        finding = Inspector(known, tree).examine((b"data", b"table"), path.stat())
+        assert [each.offset for each in finding.blocks] == [5 * MIB]
+        repair.accept(known, tree)
+    table.round()
+    table.assert_equal()
+
+
+@pytest.mark.parametrize(
+    ("busy", "work_s", "rest_s"), [(False, 30, 0), (True, 0.5, 0), (True, 5, 4), (True, 300, pacing.REST_S_MAX)]
+)
+def test_a_round_rests_only_on_a_busy_node_and_not_for_ever(busy: bool, work_s: float, rest_s: float) -> None:
+    worked, rests = [0.0], []
+    pace = pacing.Pace(clock=lambda: worked[0] + sum(rests), sleep=rests.append, is_busy=lambda: busy)
+    while worked[0] < work_s:
+        worked[0] += 0.001
+        pace.give_way()
+    assert sum(rests) == pytest.approx(rest_s, rel=0.05)
+
+
+@pytest.mark.parametrize("task", [{}, {"moving": True}, {"stopped": True}, {"repair": True}])
+def test_both_sides_give_way_unless_somebody_waits(table: Pair, monkeypatch: pytest.MonkeyPatch, task: dict) -> None:
+    resting = set()
+    monkeypatch.setattr(pacing.Pace, "give_way", lambda self: self.left_s and resting.add(threading.get_ident()))
+    overwrite(table.source / "table", 0, b"a row")
+    table.round(**task)
+    assert len(resting) == (0 if task else 2)
