@@ -21,7 +21,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from cloudless.agent.snapshots import blocks, checksums, inspection, moment, staging, unchanged
+from cloudless.agent.snapshots import blocks, checksums, inspection, moment, staging
 from cloudless.agent.snapshots.checksums import Recording
 from cloudless.agent.snapshots.file_cache import CACHE_FILE, FileCache, is_before
 from cloudless.agent.snapshots.freezer import Freezer
@@ -29,10 +29,12 @@ from cloudless.agent.snapshots.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
 from cloudless.agent.snapshots.tree import Tree, allocated, unless_changed
+from cloudless.agent.snapshots.unchanged import UNPROVEN, Unchanged
+from cloudless.backups.repository import manifest
 from cloudless.backups.repository.about import INCOMPLETE, About
 from cloudless.backups.repository.manifest import Entry, Parents, Piece
 from cloudless.backups.repository.progress import Progress
-from cloudless.backups.repository.repository import Reference, Repository, SnapshotWriter
+from cloudless.backups.repository.repository import ListedChunk, Reference, Repository, SnapshotWriter
 from cloudless.errors import Corrupt, FailedPrecondition
 
 
@@ -57,14 +59,15 @@ def capture(
         listing = stack.enter_context(contextlib.closing(Listing(tree, watch=not stopped and not ahead)))
         progress.begin("listing")
         listing.refresh()
-        if parent is not None and (repeated := unchanged.repeat(repository, writer, listing, work, parent, about)):
+        unchanged = Unchanged(listing, work, parent)
+        if repeated := unchanged.repeat(repository, writer, about):
             progress.begin("uploading")
             snapshot, progress.files, progress.size_bytes = repeated
             return snapshot
         freezer = stack.enter_context(contextlib.closing(Freezer(top, pause_ms_max=0 if stopped else pause_ms_max)))
         inspector = Inspector(stack.enter_context(checksums.opened(work)), tree)
         cache = FileCache(work / CACHE_FILE, repository.chunk_id(b""))
-        taking = _Capture(listing, inspector, freezer, writer, cache, work, progress, about)
+        taking = _Capture(listing, inspector, freezer, writer, cache, unchanged, work, progress, about)
         try:
             taking.build_on(parent, compact=not stopped)
             if ahead:
@@ -82,6 +85,7 @@ class _Capture:
     freezer: Freezer
     writer: SnapshotWriter
     cache: FileCache
+    unchanged: Unchanged
     work: Path
     progress: Progress
     about: About | None
@@ -93,15 +97,16 @@ class _Capture:
     def build_on(self, parent: Reference | None, *, compact: bool) -> None:
         if parent is not None:
             with contextlib.suppress(Corrupt):  # falls back to a full snapshot, without a parent
-                self.writer.build_on(parent, compact=compact)
+                self.unchanged.match(self.writer.build_on(parent, compact=compact), self.writer, self.cache)
                 self._compacted = parent if compact else None
 
     def upload_idle_files(self, *, stopped: bool) -> None:
         """Uploads the files that are not changing."""
         before_bytes = None
-        self.listing.read_xattrs(self.listing.statuses)
+        changed = [path for path, status in self.listing.statuses.items() if not self.unchanged.has(status)]
+        self.listing.read_xattrs(changed)
         for _ in range(ROUNDS_MAX):
-            left = self.listing.files(self._lacks)
+            left = self.listing.files(self._lacks, among=changed if before_bytes is None else None)
             cost_bytes = sum(map(staging.cost_bytes, left.values()))
             if cost_bytes <= SMALL_BYTES or (before_bytes is not None and cost_bytes > 0.75 * before_bytes):
                 return
@@ -134,7 +139,11 @@ class _Capture:
                     entry.pieces, entry.size, entry.atime_ns = pieces, opened.st_size, opened.st_atime_ns
                     inodes.add(opened.st_ino)
                     entries.append(entry)
-        return self._write(entries, {INCOMPLETE: b""})
+        lines, pieces = (
+            list(manifest.encode(entries, self.writer.locations)),
+            [one for each in entries for one in each.pieces],
+        )
+        return self._write(lines, pieces, {INCOMPLETE: b""})
 
     def finish(self) -> Reference:
         self.progress.begin("pausing")
@@ -149,38 +158,55 @@ class _Capture:
                     taken.clones.check()
                 taken.clones.release(status.st_ino)
         inspection.forget_absent(self.inspector.checksums, self.listing)
-        entries = list(self._entries(stored))
-        snapshot = self._write(entries, taken.notes)
-        if self.writer.is_compact and not self.inspector.checksums.findings:
-            amounts = self.progress.files, self.progress.size_bytes
-            unchanged.remember(self.listing, taken.notes, self.work, snapshot, amounts, barrier_ns=taken.barrier_ns)
+        lines, pieces, keys = self._list(stored, taken.barrier_ns)
+        snapshot = self._write(lines, pieces, taken.notes)
+        repeatable = self.writer.is_compact and not self.inspector.checksums.findings
+        self.unchanged.remember(snapshot, keys, (self.progress.files, self.progress.size_bytes), repeatable=repeatable)
         return snapshot
 
-    def _entries(self, stored: Mapping[int, Sequence[Piece]]) -> Iterator[Entry]:
+    def _list(
+        self, stored: Mapping[int, Sequence[Piece]], barrier_ns: int
+    ) -> tuple[list[bytes], list[Piece | ListedChunk], list[bytes]]:
+        """The snapshot's lines, their chunks, and the key of each."""
+        lines, pieces, keys = list[bytes](), list[Piece | ListedChunk](), list[bytes]()
         firsts: dict[int, int] = {}  # the index of each inode's first entry
         for index, (path, status) in enumerate(self.listing.ordered()):
-            times = status.st_mtime_ns, status.st_atime_ns
-            entry = Entry(path[:-1], path[-1], status.st_mode, status.st_uid, status.st_gid, *times)
-            if (first := firsts.setdefault(status.st_ino, index)) != index:
-                entry.link = first
-            else:
-                entry.xattrs, entry.target = self.listing.xattrs(path), self.listing.targets.get(path, b"")
-                if stat.S_ISREG(status.st_mode) and status.st_size:
-                    pieces = stored.get(status.st_ino, self.cache.get(status))
-                    assert pieces is not None, "a file that is not uploaded is set aside in the pause"
-                    entry.size, entry.pieces = status.st_size, pieces
-            yield entry
+            first = firsts.setdefault(status.st_ino, index)
+            if first == index and status.st_ino not in stored and (kept := self.unchanged.find(path, status)):
+                lines.append(kept[2])
+                pieces += kept[3].chunks
+                keys.append(kept[1])
+                continue
+            entry = self._entry(path, status, stored, link=None if first == index else first)
+            lines += manifest.encode([entry], self.writer.locations)
+            pieces += entry.pieces
+            keys.append(self.unchanged.key(path, status) if is_before(status, barrier_ns) else UNPROVEN)
+        return lines, pieces, keys
 
-    def _write(self, entries: Sequence[Entry], own_files: Mapping[str, bytes]) -> Reference:
-        self.progress.files = len(entries) - 1
-        self.progress.size_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
+    def _entry(
+        self, path: Parents, status: os.stat_result, stored: Mapping[int, Sequence[Piece]], *, link: int | None
+    ) -> Entry:
+        times = status.st_mtime_ns, status.st_atime_ns
+        entry = Entry(path[:-1], path[-1], status.st_mode, status.st_uid, status.st_gid, *times, link=link)
+        if link is None:
+            entry.xattrs, entry.target = self.listing.xattrs(path), self.listing.targets.get(path, b"")
+            if stat.S_ISREG(status.st_mode) and status.st_size:
+                pieces = stored.get(status.st_ino, self.cache.get(status))
+                assert pieces is not None, "a file that is not uploaded is set aside in the pause"
+                entry.size, entry.pieces = status.st_size, pieces
+        return entry
+
+    def _write(
+        self, lines: Sequence[bytes], pieces: Sequence[Piece | ListedChunk], own_files: Mapping[str, bytes]
+    ) -> Reference:
+        self.progress.files, self.progress.size_bytes = len(lines) - 1, sum([piece.size for piece in pieces])
         amounts = {"files": self.progress.files, "size_bytes": self.progress.size_bytes}
-        snapshot = self.writer.finish(entries, own_files, self.about and replace(self.about, **amounts))
-        self.cache.save({status.st_ino for status in self.listing.statuses.values()})
+        snapshot = self.writer.finish_list(lines, pieces, own_files, self.about and replace(self.about, **amounts))
+        self.cache.save(status.st_ino for status in self.listing.statuses.values())
         return snapshot
 
     def _lacks(self, status: os.stat_result) -> bool:
-        return self._uploaded(status) is None
+        return not self.unchanged.has(status) and self._uploaded(status) is None
 
     def _uploaded(self, status: os.stat_result) -> Sequence[Piece] | None:
         return self._present(self.cache.get(status) if status.st_size else ())
@@ -193,7 +219,10 @@ class _Capture:
     ) -> Sequence[Piece]:
         finding, pieces = self.inspector.examine(path, status), None
         if finding is not None and inspection.is_unmodified(status, finding):
-            self.build_on(self._compacted, compact=False)
+            with contextlib.suppress(Corrupt):
+                if (parent := self._compacted) is not None:
+                    self._compacted = None
+                    self.writer.build_on(parent, compact=False)
             pieces = self._present(self.cache.earlier(status))
         if pieces is None and finding is not None and self.inspector.checksums.failed:  # it cannot be reported
             raise inspection.refusal(self.inspector.checksums, finding)

@@ -11,12 +11,13 @@ After a power cut, data may be newer than its ctime. A reboot therefore invalida
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+
+import msgspec
 
 from cloudless.backups.repository.manifest import Piece
 from cloudless.host.files import write_private
@@ -25,6 +26,13 @@ CACHE_FILE: Final = "snapshot-cache.json"
 _FORMAT: Final = 1
 _CLOCK_REALTIME_COARSE: Final = 5
 _SECOND_NS: Final = 10**9
+_STAMP, _PIECES = msgspec.json.Decoder(list[int]), msgspec.json.Decoder(list[Piece])
+
+
+class _Row(msgspec.Struct, array_like=True, gc=False):
+    inode: int
+    stamp: msgspec.Raw
+    pieces: msgspec.Raw
 
 
 def file_clock_ns() -> int:
@@ -49,32 +57,45 @@ class FileCache:
         self._path = path
         self._header = [_FORMAT, key_id, boot_id()]
         self._files: dict[int, tuple[list[int], Sequence[Piece]]] = {}  # by inode
-        with contextlib.suppress(OSError, ValueError, TypeError):
-            header, files = json.loads(path.read_bytes())
+        self._stored: dict[int, _Row] = {}  # of the others; a row is decoded when it is needed
+        with contextlib.suppress(OSError, msgspec.DecodeError):
+            header, rows = msgspec.json.decode(path.read_bytes(), type=tuple[list[Any], list[_Row]])
             if header[:2] == self._header[:2]:
-                fields = 3 if header == self._header else 2  # without its ctime, a stamp serves only `earlier`
-                self._files = {
-                    inode: (stamp[:fields], [Piece(*one) for one in pieces]) for inode, stamp, pieces in files
-                }
+                self._stored = {row.inode: row for row in rows}
+                for inode in list(self._stored) if header != self._header else ():
+                    if (known := self._known(inode)) is not None:
+                        del known[0][2:]  # without its ctime, a stamp serves only `earlier`
+
+    def __contains__(self, inode: int) -> bool:
+        return inode in self._stored or inode in self._files
+
+    def _known(self, inode: int) -> tuple[list[int], Sequence[Piece]] | None:
+        if (row := self._stored.pop(inode, None)) is not None:
+            with contextlib.suppress(msgspec.DecodeError):
+                self._files[inode] = _STAMP.decode(row.stamp), _PIECES.decode(row.pieces)
+        return self._files.get(inode)
 
     def get(self, status: os.stat_result) -> Sequence[Piece] | None:
-        known = self._files.get(status.st_ino)
+        known = self._known(status.st_ino)
         return known[1] if known is not None and known[0] == _stamp(status) else None
 
     def earlier(self, status: os.stat_result) -> Sequence[Piece] | None:
         """The chunks of a version that had this size and mtime."""
-        known = self._files.get(status.st_ino)
+        known = self._known(status.st_ino)
         return known[1] if known is not None and known[0][:2] == _stamp(status)[:2] else None
 
     def put(self, status: os.stat_result, pieces: Sequence[Piece], *, barrier_ns: int) -> None:
         """`status` must predate the read of the file. The barrier must predate `status`, or be of the same freeze."""
         if is_before(status, barrier_ns):
+            self._stored.pop(status.st_ino, None)
             self._files[status.st_ino] = _stamp(status), pieces
 
-    def save(self, inodes: Iterable[int]) -> None:
-        files = [[inode, *self._files[inode]] for inode in inodes if inode in self._files]
+    def save(self, present: Iterable[int]) -> None:
+        inodes = set(present)
+        rows: list[object] = [row for inode, row in self._stored.items() if inode in inodes]
+        rows += [(inode, *known) for inode, known in self._files.items() if inode in inodes]
         with contextlib.suppress(OSError):
-            write_private(self._path, json.dumps([self._header, files], separators=(",", ":")).encode())
+            write_private(self._path, msgspec.json.encode([self._header, rows]))
 
 
 def _stamp(status: os.stat_result) -> list[int]:

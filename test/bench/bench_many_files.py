@@ -20,13 +20,13 @@ from pathlib import Path
 from cloudless.agent.snapshots import launcher
 from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import CaptureTask, SnapshotRef, VolumeTask
-from cloudless.dev.bench import Report, sample
+from cloudless.dev.bench import Report, Sample, sample
 from cloudless.s3.endpoint import S3Location
 from cloudless.testing.fakes import s3
 from cloudless.testing.storage.snapshot_volumes import KEY, new_volume, volume_store
 
 PER_DIRECTORY = 100
-PAUSE_RATIO_MAX, TIME_RATIO_MAX = 2.0, 1.0
+PAUSE_RATIO_MAX, TIME_RATIO_MAX, CHANGED_RATIO_MAX = 2.0, 1.0, 2.0
 WRITER = """
 import os, time
 with open("log", "ab", buffering=0) as log:
@@ -83,7 +83,7 @@ def measure(directory: Path, files: int, turns: int) -> Report:
             location = stack.enter_context(s3.served(s3.MemoryObjects(), page=1000))
             volumes.append(Volume(new_volume(store, f"v{count}", 2**30 + count * 6000), location, count))
             volumes[-1].snapshot()
-        _beside_restic(report, directory, volumes[-1], turns)
+        unchanged = _beside_restic(report, directory, volumes[-1], turns)
         taken = [[each.snapshot_in_use() for each in volumes] for _ in range(turns)]
         print(taken, file=sys.stderr)
         few, many = (sample([turn[at][1] for turn in taken]) for at in (0, 1))
@@ -91,11 +91,14 @@ def measure(directory: Path, files: int, turns: int) -> Report:
         report.row(
             f"{files:,} files: pause", many, base=few, bar="at most 2", met=many.median <= PAUSE_RATIO_MAX * few.median
         )
-        report.row(f"{files:,} files: snapshot with two changes", sample([turn[1][0] for turn in taken], "s"))
+        changed = sample([turn[1][0] for turn in taken], "s")
+        met = changed.median <= CHANGED_RATIO_MAX * unchanged.median
+        report.row(f"{files:,} files: snapshot with two changes", changed, base=unchanged, bar="at most 2", met=met)
     return report
 
 
-def _beside_restic(report: Report, directory: Path, volume: Volume, turns: int) -> None:
+def _beside_restic(report: Report, directory: Path, volume: Volume, turns: int) -> Sample:
+    """Returns the times of the unchanged snapshots."""
     restic(directory, "init")
     restic(directory, "backup", volume.data)
     volume.snapshot()  # restic has changed the access times
@@ -104,6 +107,7 @@ def _beside_restic(report: Report, directory: Path, volume: Volume, turns: int) 
     report.row("unchanged: restic", theirs)
     met = ours.median <= TIME_RATIO_MAX * theirs.median
     report.row("unchanged: snapshot", ours, base=theirs, bar="at most 1.0", met=met)
+    return ours
 
 
 def main() -> None:

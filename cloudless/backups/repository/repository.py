@@ -11,6 +11,7 @@ each chunk is named by a keyed BLAKE3 of its plaintext. So the digest verifies t
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import io
 import itertools
@@ -18,11 +19,11 @@ import json
 import re
 import secrets
 import struct
-from collections import Counter, deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, Protocol
 
 import msgspec
 from blake3 import blake3
@@ -77,6 +78,25 @@ class Root:
     packs: Mapping[str, int]  # sizes, by pack
     notes: Mapping[str, bytes]  # the agent's own files, by name
     about: About | None = None  # None: written by an older agent
+
+
+_Amount = Annotated[int, msgspec.Meta(ge=0, le=2**32)]
+
+
+class ListedChunk(msgspec.Struct, array_like=True, gc=False):
+    offset: int
+    size: int
+    id: str
+    pack: str
+    pack_offset: _Amount
+    stored_size: _Amount
+
+
+class Line(msgspec.Struct, gc=False, rename={"chunks": "c", "link": "h"}):
+    """What a writer needs of a line of its parent's list. It decodes ten times faster than an entry."""
+
+    chunks: tuple[ListedChunk, ...] = ()
+    link: Any = None
 
 
 class OtherKey(Corrupt):
@@ -260,6 +280,15 @@ class Repository:
             raise damaged(f"{name} is shorter than it was written") from None
 
 
+def _decode_lines(lines: Sequence[bytes]) -> list[Line]:
+    with contextlib.suppress(msgspec.DecodeError, *_INVALID):  # unlike json, it refuses a lone surrogate in a name
+        return list(map(msgspec.json.Decoder(Line).decode, lines))
+    try:
+        return [msgspec.convert(json.loads(line), Line) for line in lines]
+    except (msgspec.ValidationError, *_INVALID):
+        raise damaged("its file list is invalid") from None
+
+
 def _ranges(ids: Iterable[str], locations: Mapping[str, Location]) -> Iterator[list[str]]:
     """Groups of chunks that one request fetches."""
     group: list[str] = []
@@ -294,12 +323,15 @@ class SnapshotWriter:
     def close(self) -> None:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
-    def build_on(self, parent: Reference | Root, *, compact: bool) -> None:
+    def build_on(self, parent: Reference | Root, *, compact: bool) -> list[tuple[bytes, Line]]:
         """Reuses the chunks of `parent`, except in packs that the bucket has lost. `compact` also excludes packs that
         the parent uses less than half of, so that a few old chunks do not keep a whole pack forever. Several
-        parents add up."""
+        parents add up. Returns the lines of its list."""
         root = parent if isinstance(parent, Root) else self._repository.root(parent)
-        self._repository.chunk_sizes(root)
+        lines = list(self._repository.lines(root))
+        decoded = _decode_lines(lines)
+        chunks = (chunk for line in decoded for chunk in line.chunks)
+        root.locations.update({each.id: Location(each.pack, each.pack_offset, each.stored_size) for each in chunks})
         present = self._repository.objects.sizes(PACKS)
         used = dict.fromkeys(root.packs, 0)
         for pack, _, size in root.locations.values():
@@ -310,6 +342,7 @@ class SnapshotWriter:
             if present.get(PACKS + pack) == size and not (compact and 2 * used[pack] < size)
         }
         self.locations |= {one: where for one, where in root.locations.items() if where.pack in self._pack_sizes}
+        return list(zip(lines, decoded, strict=True))
 
     def add(self, blocks: Iterable[bytes], offset: int = 0) -> list[Piece]:
         """Stores contiguous data that starts at `offset` of its file."""
@@ -332,15 +365,19 @@ class SnapshotWriter:
         return self.finish_list(manifest.encode(entries, self.locations), pieces, notes, about)
 
     def finish_list(
-        self, lines: Iterable[bytes], pieces: Iterable[Piece], notes: Mapping[str, bytes], about: About | None
+        self,
+        lines: Iterable[bytes],
+        pieces: Iterable[Piece | ListedChunk],
+        notes: Mapping[str, bytes],
+        about: About | None,
     ) -> Reference:
         """Completes a snapshot of any kind. `pieces` are all that `lines` name. May be called again, for a later
         snapshot with the same id."""
         listed = self.add(lines)
         self.flush()
-        used = {self.locations[piece.id] for piece in itertools.chain(pieces, listed)}
-        used_bytes = Counter[str]()
-        for pack, _, size in used:
+        used_bytes = defaultdict[str, int](int)
+        for chunk_id in dict.fromkeys([piece.id for piece in itertools.chain(pieces, listed)]):
+            pack, _, size = self.locations[chunk_id]
             used_bytes[pack] += size
         self.is_compact = all(2 * size >= self._pack_sizes[pack] for pack, size in used_bytes.items())
         packs = {pack: self._pack_sizes[pack] for pack in used_bytes}

@@ -110,6 +110,41 @@ def test_the_snapshot_of_an_unchanged_volume_needs_no_pause_and_no_new_list(stor
     assert described(target) == described(data)
 
 
+def test_a_snapshot_describes_only_the_entries_that_changed(
+    store: VolumeStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data, snapshots, looked, xattrs = new_volume(store, "source", 32 * MIB), Snapshots(), set(), Tree.xattrs
+    for number in range(100):
+        (data / f"file-{number}").write_bytes(os.urandom(100))
+    time.sleep(0.02)
+    taken = snapshots.take(data)
+    monkeypatch.setattr(Tree, "xattrs", lambda self, *path: (looked.add(path[-1]), xattrs(self, *path))[1])
+    for name in ("file-7", "file-50"):
+        (data / name).write_text("changed")
+        time.sleep(0.02)
+        looked.clear()
+        taken = snapshots.take(data, taken)
+        assert name.encode() in looked
+        assert len(looked) < 10
+    snapshots.restore(taken, target := new_volume(store, "target", 32 * MIB))
+    assert described(target) == described(data)
+
+
+@pytest.mark.parametrize("seed", range(max(2, repetitions(40))))
+def test_a_list_with_lines_of_its_parent_restores_every_change(store: VolumeStore, seed: int, tmp_path: Path) -> None:
+    rng, snapshots, taken = random.Random(seed), Snapshots(), None
+    data, target = (new_volume(store, name, 96 * MIB) for name in ("source", "target"))
+    (outside := tmp_path / "outside").mkdir()
+    for step in range(10):
+        for _ in range(rng.randrange(6) if step else 60):
+            change_something(data, rng, outside)
+        time.sleep(0.02)
+        if step == 6:
+            del snapshots.objects.stored[min(snapshots.objects.sizes("packs/"))]
+        snapshots.restore(taken := snapshots.take(data, taken), target)
+        assert described(target) == described(data)
+
+
 @pytest.fixture
 def table(store: VolumeStore, monkeypatch: pytest.MonkeyPatch) -> Pair:
     """A volume whose large file has had one small change."""
