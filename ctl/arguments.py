@@ -34,19 +34,27 @@ def time_ms(text: str, what: str, *, now_ms: int) -> int:
         return max(1, now_ms - quantity.parse_age(text)) if text else 0
     except quantity.QuantityError:
         pass
+    from cloudless.ctl import spoken_times
+
     try:
-        return max(1, int(datetime.fromisoformat(text).timestamp() * 1000))
+        now = datetime.fromtimestamp(now_ms / 1000)  # noqa: DTZ006 - a fixed offset would be wrong for another day
+        moment = spoken_times.parse(text, now) or datetime.fromisoformat(text.strip())
+        return max(1, int(moment.timestamp() * 1000))
     except (ValueError, OverflowError, OSError):
-        remedy = "write a duration such as 42m, or 2026-01-31T18:00:00Z"
-        raise usage(f"{what}: {text!r} is not a time", remedy) from None
+        remedy = "write a duration such as 42m, a time such as 'yesterday 18:00', or 2026-01-31T18:00:00Z"
+        raise usage(f"{what}: {text[:80]!r} is not a time", remedy) from None
+
+
+def past_ms(text: str, what: str, *, now_ms: int) -> int:
+    """As `time_ms`, but refuses a time in the future."""
+    if (at_ms := time_ms(text, what, now_ms=now_ms)) > now_ms + _SKEW_MS_MAX:
+        raise usage(f"{what}: {text} is in the future", "a time without a zone is local; add Z for UTC")
+    return at_ms
 
 
 def ago_ms(text: str, what: str, *, now_ms: int) -> int:
     """As `time_ms`, but how long ago that is."""
-    ago = now_ms - time_ms(text, what, now_ms=now_ms)
-    if ago < -_SKEW_MS_MAX:
-        raise usage(f"{what}: {text} is in the future", "a time without a zone is local; add Z for UTC")
-    return max(1, ago) if text else 0
+    return max(1, now_ms - past_ms(text, what, now_ms=now_ms)) if text else 0
 
 
 def positive_duration_ms(text: str, what: str) -> int:

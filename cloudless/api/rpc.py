@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import release_pb2
     from cloudless.api.v1 import repair_pb2
     from cloudless.api.v1 import replica_log_pb2
+    from cloudless.api.v1 import restore_point_pb2
     from cloudless.api.v1 import run_pb2
     from cloudless.api.v1 import s3_gateway_pb2
     from cloudless.api.v1 import secret_pb2
@@ -294,6 +295,7 @@ ListProxyConfigs: Paged[proxyconfig_pb2.ListProxyConfigsRequest, proxyconfig_pb2
 ListQuotas: Paged[quota_pb2.ListQuotasRequest, quota_pb2.ListQuotasResponse, quota_pb2.Quota] = Paged("quota_pb2", "Quota", "ListQuotas", items="quotas")
 ListReleases: Unary[release_pb2.ListReleasesRequest, release_pb2.ListReleasesResponse] = Unary("release_pb2", "Release", "ListReleases")
 ListReplicas: Paged[control_pb2.ListReplicasRequest, control_pb2.ListReplicasResponse, types_pb2.Replica] = Paged("control_pb2", "Workload", "ListReplicas", items="replicas")
+ListRestorePoints: Unary[restore_point_pb2.ListRestorePointsRequest, restore_point_pb2.ListRestorePointsResponse] = Unary("restore_point_pb2", "RestorePoint", "ListRestorePoints")
 ListRevisions: Unary[control_pb2.ListRevisionsRequest, control_pb2.ListRevisionsResponse] = Unary("control_pb2", "Workload", "ListRevisions")
 ListS3Buckets: Unary[s3_gateway_pb2.ListS3BucketsRequest, s3_gateway_pb2.ListS3BucketsResponse] = Unary("s3_gateway_pb2", "S3Gateway", "ListS3Buckets")
 ListS3Endpoints: Unary[bucket_pb2.ListS3EndpointsRequest, bucket_pb2.ListS3EndpointsResponse] = Unary("bucket_pb2", "Bucket", "ListS3Endpoints")
@@ -400,6 +402,7 @@ ResetSecondFactor: Unary[people_pb2.ResetSecondFactorRequest, people_pb2.ResetSe
 ResolveAccessKey: Unary[s3_gateway_pb2.ResolveAccessKeyRequest, s3_gateway_pb2.ResolveAccessKeyResponse] = Unary("s3_gateway_pb2", "S3Gateway", "ResolveAccessKey")
 ResolveIncident: Unary[run_pb2.ResolveIncidentRequest, run_pb2.ResolveIncidentResponse] = Unary("run_pb2", "WorkflowRun", "ResolveIncident", write=True)
 RestartWorkload: Unary[control_pb2.RestartWorkloadRequest, control_pb2.RestartWorkloadResponse] = Unary("control_pb2", "Workload", "RestartWorkload", write=True)
+RestoreApp: Unary[restore_point_pb2.RestoreAppRequest, restore_point_pb2.RestoreAppResponse] = Unary("restore_point_pb2", "RestorePoint", "RestoreApp", write=True)
 ResumeCollection: Unary[repair_pb2.ResumeCollectionRequest, repair_pb2.ResumeCollectionResponse] = Unary("repair_pb2", "Repair", "ResumeCollection", write=True)
 ResumeWorkflow: Unary[trigger_pb2.ResumeWorkflowRequest, trigger_pb2.ResumeWorkflowResponse] = Unary("trigger_pb2", "Trigger", "ResumeWorkflow", write=True)
 RevokeAccessDevice: Unary[access_pb2.RevokeAccessDeviceRequest, access_pb2.RevokeAccessDeviceResponse] = Unary("access_pb2", "AccessDevice", "RevokeAccessDevice", write=True)

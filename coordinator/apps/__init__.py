@@ -4,6 +4,7 @@ definitions  the App kind, and the RPCs that apply, update, roll back and delete
 domains      the host names that apps have beside their files, and the list of all ways in
 git          apps that follow a repository: their follower, their builds and their webhook
 offsite      the fabric's off-site target, which gets a copy of each app
+restore_points  an app's revision with a snapshot of each volume, and the return to one
 updates      the steps of every change: pulls, snapshots, a verdict, and a rollback
 core         pure: which resources an app owns, what a change removes, the history and the status
 
@@ -44,8 +45,8 @@ def _loops(backend: Backend) -> list[Loop]:
 
 
 SUBSYSTEM: Final = Subsystem(
-    state=("definitions", "domains", "git", "offsite", "updates"),
-    api=("definitions", "domains", "git", "offsite"),
+    state=("definitions", "domains", "git", "offsite", "restore_points", "updates"),
+    api=("definitions", "domains", "git", "offsite", "restore_points"),
     routes=("git",),
     loops=_loops,
 )

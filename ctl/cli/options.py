@@ -64,6 +64,9 @@ Container = Annotated[
     str, typer.Option("-c", "--container", metavar="NAME", help="Container name; the first container by default.")
 ]
 IgnoreNotFound = Annotated[bool, typer.Option("--ignore-not-found", help="Succeed if the resource does not exist.")]
+At = Annotated[
+    str, typer.Option("--at", metavar="TIME", help="The newest up to this time, such as 'yesterday 18:00' or 3h.")
+]
 EraseData = Annotated[
     bool, typer.Option("--erase-data", help="Proceed even if this erases data outside persistent volumes.")
 ]

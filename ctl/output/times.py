@@ -21,3 +21,10 @@ def instant(ms: int) -> str:
 
 def instant_and_age(ms: int, now_ms: int) -> str:
     return f"{instant(ms)} ({age(ms, now_ms)} ago)"
+
+
+def local_time(ms: int) -> str:
+    """Returns a time such as `2026-01-31 18:00 CET`, to show how a time without a zone was understood."""
+    from datetime import datetime
+
+    return f"{datetime.fromtimestamp(ms / 1000).astimezone():%Y-%m-%d %H:%M %Z}"

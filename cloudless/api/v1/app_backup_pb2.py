@@ -25,11 +25,12 @@ _sym_db = _symbol_database.Default()
 
 from cloudless.api.v1 import app_pb2 as cloudless_dot_api_dot_v1_dot_app__pb2
 from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control__pb2
+from cloudless.api.v1 import snapshotschedule_pb2 as cloudless_dot_api_dot_v1_dot_snapshotschedule__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 from cloudless.api.v1 import volume_pb2 as cloudless_dot_api_dot_v1_dot_volume__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/app_backup.proto\x12\x10\x63loudless.api.v1\x1a\x1a\x63loudless/api/v1/app.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1d\x63loudless/api/v1/volume.proto\"\xcf\x03\n\tAppBackup\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12-\n\x07\x63ontent\x18\x04 \x01(\x0b\x32\x1c.cloudless.api.v1.AppContent\x12\x37\n\x06images\x18\x05 \x03(\x0b\x32\'.cloudless.api.v1.AppBackup.ImagesEntry\x12\x14\n\x0clocal_images\x18\x06 \x03(\t\x12\x30\n\tresources\x18\x07 \x03(\x0b\x32\x1d.cloudless.api.v1.AppResource\x12\x32\n\x07volumes\x18\x08 \x03(\x0b\x32!.cloudless.api.v1.AppBackupVolume\x12\x35\n\tworkloads\x18\t \x03(\x0b\x32\".cloudless.api.v1.WorkloadManifest\x12\x0f\n\x07\x62uckets\x18\n \x03(\t\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xab\x01\n\x0f\x41ppBackupVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x15\n\rhas_snapshots\x18\x04 \x01(\x08\x12\x10\n\x08location\x18\x05 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/app_backup.proto\x12\x10\x63loudless.api.v1\x1a\x1a\x63loudless/api/v1/app.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a\'cloudless/api/v1/snapshotschedule.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1d\x63loudless/api/v1/volume.proto\"\xf6\x04\n\tAppBackup\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.cloudless.api.v1.AppSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12-\n\x07\x63ontent\x18\x04 \x01(\x0b\x32\x1c.cloudless.api.v1.AppContent\x12\x37\n\x06images\x18\x05 \x03(\x0b\x32\'.cloudless.api.v1.AppBackup.ImagesEntry\x12\x14\n\x0clocal_images\x18\x06 \x03(\t\x12\x30\n\tresources\x18\x07 \x03(\x0b\x32\x1d.cloudless.api.v1.AppResource\x12\x32\n\x07volumes\x18\x08 \x03(\x0b\x32!.cloudless.api.v1.AppBackupVolume\x12\x35\n\tworkloads\x18\t \x03(\x0b\x32\".cloudless.api.v1.WorkloadManifest\x12\x0f\n\x07\x62uckets\x18\n \x03(\t\x12\x36\n\tsnapshots\x18\x14 \x03(\x0b\x32#.cloudless.api.v1.AppBackupSnapshot\x12?\n\tschedules\x18\x15 \x03(\x0b\x32,.cloudless.api.v1.PutSnapshotScheduleRequest\x12\x1a\n\x12\x64\x65\x66\x61ult_protection\x18\x16 \x01(\x08\x12\x10\n\x08location\x18\x17 \x01(\t\x1a-\n\x0bImagesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x8a\x01\n\x11\x41ppBackupSnapshot\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\x03\x12\x0c\n\x04root\x18\x04 \x01(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x11\n\tnewest_id\x18\x06 \x01(\x03\x12\x10\n\x08location\x18\x07 \x01(\t\"\xbf\x01\n\x0f\x41ppBackupVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x15\n\rhas_snapshots\x18\x04 \x01(\x08\x12\x10\n\x08location\x18\x05 \x01(\t\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,10 +39,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_APPBACKUP_IMAGESENTRY']._loaded_options = None
   _globals['_APPBACKUP_IMAGESENTRY']._serialized_options = b'8\001'
-  _globals['_APPBACKUP']._serialized_start=176
-  _globals['_APPBACKUP']._serialized_end=639
-  _globals['_APPBACKUP_IMAGESENTRY']._serialized_start=594
-  _globals['_APPBACKUP_IMAGESENTRY']._serialized_end=639
-  _globals['_APPBACKUPVOLUME']._serialized_start=642
-  _globals['_APPBACKUPVOLUME']._serialized_end=813
+  _globals['_APPBACKUP']._serialized_start=217
+  _globals['_APPBACKUP']._serialized_end=847
+  _globals['_APPBACKUP_IMAGESENTRY']._serialized_start=802
+  _globals['_APPBACKUP_IMAGESENTRY']._serialized_end=847
+  _globals['_APPBACKUPSNAPSHOT']._serialized_start=850
+  _globals['_APPBACKUPSNAPSHOT']._serialized_end=988
+  _globals['_APPBACKUPVOLUME']._serialized_start=991
+  _globals['_APPBACKUPVOLUME']._serialized_end=1182
 # @@protoc_insertion_point(module_scope)

@@ -104,7 +104,7 @@ class AppUpdateVolume(_message.Message):
     def __init__(self, name: _Optional[str] = ..., shared: bool = ..., copy: _Optional[str] = ..., before: _Optional[str] = ..., kept: _Optional[str] = ..., epoch: _Optional[int] = ..., restored: bool = ...) -> None: ...
 
 class AppUpdate(_message.Message):
-    __slots__ = ("number", "id", "phase", "actor", "restore_data", "undoes", "revision", "images", "workloads", "volumes", "cause", "message", "started_at_ms", "phase_since_ms", "restarts", "restarted_at_ms", "retries", "replica", "undoes_revision", "watched_routes")
+    __slots__ = ("number", "id", "phase", "actor", "restore_data", "undoes", "revision", "images", "workloads", "volumes", "cause", "message", "started_at_ms", "phase_since_ms", "restarts", "restarted_at_ms", "retries", "replica", "undoes_revision", "watched_routes", "restores")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +125,7 @@ class AppUpdate(_message.Message):
     REPLICA_FIELD_NUMBER: _ClassVar[int]
     UNDOES_REVISION_FIELD_NUMBER: _ClassVar[int]
     WATCHED_ROUTES_FIELD_NUMBER: _ClassVar[int]
+    RESTORES_FIELD_NUMBER: _ClassVar[int]
     number: int
     id: int
     phase: AppUpdatePhase
@@ -145,7 +146,8 @@ class AppUpdate(_message.Message):
     replica: str
     undoes_revision: int
     watched_routes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, number: _Optional[int] = ..., id: _Optional[int] = ..., phase: _Optional[_Union[AppUpdatePhase, str]] = ..., actor: _Optional[str] = ..., restore_data: bool = ..., undoes: _Optional[int] = ..., revision: _Optional[int] = ..., images: _Optional[_Iterable[_Union[AppImageChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppUpdateVolume, _Mapping]]] = ..., cause: _Optional[str] = ..., message: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., restarts: _Optional[int] = ..., restarted_at_ms: _Optional[int] = ..., retries: _Optional[int] = ..., replica: _Optional[str] = ..., undoes_revision: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ...) -> None: ...
+    restores: str
+    def __init__(self, number: _Optional[int] = ..., id: _Optional[int] = ..., phase: _Optional[_Union[AppUpdatePhase, str]] = ..., actor: _Optional[str] = ..., restore_data: bool = ..., undoes: _Optional[int] = ..., revision: _Optional[int] = ..., images: _Optional[_Iterable[_Union[AppImageChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppUpdateVolume, _Mapping]]] = ..., cause: _Optional[str] = ..., message: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., restarts: _Optional[int] = ..., restarted_at_ms: _Optional[int] = ..., retries: _Optional[int] = ..., replica: _Optional[str] = ..., undoes_revision: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ..., restores: _Optional[str] = ...) -> None: ...
 
 class AppUpdateState(_message.Message):
     __slots__ = ("updates", "checked_at_ms", "available", "unchecked", "obstacle", "failed_digests", "scheduled_until_ms", "schedule")

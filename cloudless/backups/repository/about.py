@@ -10,6 +10,7 @@ import msgspec
 VOLUME: Final = "volume"  # values of `About.kind`
 BUCKET: Final = "bucket"
 APP: Final = "app"
+ID_CHARS: Final = 12  # of a root's digest, which users see as the id of a snapshot or a restore point
 INCOMPLETE: Final = "incomplete"  # the note that marks the advance copy of a move, also in a root without `About`
 
 _Name = Annotated[str, msgspec.Meta(pattern=r"^[!-~]{0,253}\Z")]  # it is printed

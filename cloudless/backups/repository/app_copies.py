@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Container
 from typing import Final
 
 import msgspec
@@ -11,23 +12,25 @@ from google.protobuf.message import DecodeError
 from cloudless.api.v1.app_backup_pb2 import AppBackup
 from cloudless.backups.repository.about import About
 from cloudless.backups.repository.manifest import damaged
-from cloudless.backups.repository.repository import Repository, Root, SnapshotWriter
+from cloudless.backups.repository.repository import Reference, Repository, Root, SnapshotWriter
 from cloudless.errors import Corrupt, NotFound
 
 NOTE: Final = "app"
 KEEP: Final = 60
 
 
-def write(repository: Repository, data: bytes, about: About) -> None:
-    """Also deletes the oldest copies. Blocks. Raises the errors of the repository."""
+def write(repository: Repository, data: bytes, about: About, *, spared: Container[Reference] | None = ()) -> Reference:
+    """Also deletes the oldest copies, without counting the `spared` ones; None spares all. Blocks. Raises the errors of
+    the repository."""
     earlier = repository.references()
     with contextlib.closing(
         SnapshotWriter(repository, max([about.taken_at_ms, *(each.id + 1 for each in earlier)]))
     ) as writer:
         written = writer.finish_list((), (), {NOTE: data}, about)
     repository.root(written)  # older copies go only when the bucket returns this one
-    for each in earlier[: -KEEP + 1]:
+    for each in [each for each in earlier if spared is not None and each not in spared][: -KEEP + 1]:
         repository.objects.delete(each.object_name)
+    return written
 
 
 def read(root: Root) -> AppBackup:
@@ -54,4 +57,5 @@ def mark_inactive(repository: Repository, why: str, *, now_ms: int) -> None:
     for latest in repository.references()[-1:]:
         root = repository.root(latest)
         if root.about is not None and root.about.inactive != why:
-            write(repository, root.notes[NOTE], msgspec.structs.replace(root.about, inactive=why, taken_at_ms=now_ms))
+            about = msgspec.structs.replace(root.about, inactive=why, taken_at_ms=now_ms)
+            write(repository, root.notes[NOTE], about, spared=None)

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import re
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 import msgspec
 
-from cloudless.backups.repository.about import INCOMPLETE, About, external_key
+from cloudless.api.v1.app_backup_pb2 import AppBackupSnapshot
+from cloudless.backups.repository import app_copies
+from cloudless.backups.repository.about import APP, ID_CHARS, INCOMPLETE, About, external_key
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.repository import ROOTS, Reference, Repository, Root
 from cloudless.backups.repository.retries import RetryingObjects
@@ -20,7 +23,6 @@ from cloudless.s3.endpoint import S3Directory
 
 REPOSITORY: Final = re.compile(r"[0-9a-f]{32}")
 DIRECTORIES_MAX: Final = 1000  # that are searched for repositories
-ID_CHARS: Final = 12
 _ID: Final = re.compile(r"[0-9a-f]{8,64}")
 _READERS: Final = 8
 _NAMED_MAX: Final = 10
@@ -37,6 +39,7 @@ class Stored:
     about: About  # without `described`, only what the bucket and later snapshots reveal
     described: bool = False
     problem: str = ""  # why its root is unreadable
+    parts: tuple[AppBackupSnapshot, ...] = field(default=(), compare=False)  # of an app's copy: its restore point's
 
     @property
     def id(self) -> str:
@@ -117,6 +120,9 @@ def _snapshots(objects: S3Directory, directory: str, name: str, key: bytes) -> l
         stored = Stored(directory, name, repository, reference, about)
         try:
             root = stored.root()
+            if root.about is not None and root.about.kind == APP:
+                # Copies, so that the rest of the app does not stay in memory with them.
+                stored = replace(stored, parts=tuple(map(copy.deepcopy, app_copies.read(root).snapshots)))
         except CloudlessError as error:
             if not isinstance(error, Corrupt) and error.reason != "SnapshotTooNew":
                 raise
@@ -131,7 +137,7 @@ def _snapshots(objects: S3Directory, directory: str, name: str, key: bytes) -> l
     # A repository has one source, so any description names the source of the snapshots without one.
     known = next((each.about for each in reversed(found) if each.described), About())
     fields = ("kind", "fabric", "namespace", "source", "source_created_at_ms")
-    source = {field: getattr(known, field) for field in fields}
+    source = {name: getattr(known, name) for name in fields}
     return [one if one.described else replace(one, about=msgspec.structs.replace(one.about, **source)) for one in found]
 
 
@@ -157,7 +163,7 @@ def choose(snapshots: Sequence[Stored], wanted: str) -> Stored:
 
     It never chooses between histories: the newer one may be of an empty volume that a new fabric has created under
     the same name. Nor does it pass over an unreadable snapshot: its error names an older one."""
-    return _only(snapshots, matching(snapshots, wanted), wanted)
+    return only(snapshots, matching(snapshots, wanted), wanted)
 
 
 def latest_of_histories(snapshots: Sequence[Stored]) -> list[Stored]:
@@ -176,24 +182,8 @@ def latest_of_histories(snapshots: Sequence[Stored]) -> list[Stored]:
     ]
 
 
-def data_of(snapshots: Sequence[Stored], app: Stored, *, kind: str, name: str, created_at_ms: int) -> Stored | None:
-    """The snapshot of a volume or bucket that belongs with this copy of its app: the last one before the app's next
-    revision. `created_at_ms` 0: unknown. Raises as `choose`."""
-    source = f"{kind}/{app.about.namespace}/{name}"
-    later = (each for each in snapshots if each.history == app.history and each.reference > app.reference)
-    until_ms = min(
-        (each.about.taken_at_ms for each in later if each.about.name not in ("", app.about.name)), default=2**63
-    )
-    found = [
-        each
-        for each in snapshots
-        if each.source == source and created_at_ms in (0, each.about.source_created_at_ms)
-        if each.about.taken_at_ms < until_ms
-    ]
-    return _only(snapshots, found, source) if found else None
-
-
-def _only(snapshots: Sequence[Stored], found: Sequence[Stored], wanted: str) -> Stored:
+def only(snapshots: Sequence[Stored], found: Sequence[Stored], wanted: str) -> Stored:
+    """Returns the latest of `found`. Raises as `choose`."""
     if len(latest := latest_of_histories(found)) > 1:
         choices = ", ".join(f"{each.id} ({each.source or 'unknown source'})" for each in latest[:_NAMED_MAX])
         raise FailedPrecondition(

@@ -34,10 +34,11 @@ def _of_app(app: Any, now_ms: int) -> Iterator[tuple[Severity, str, str, str]]:
             yield Severity.ERROR if is_down else Severity.WARNING, "UpdateWaiting", activity(last), step
         return
     # A later revision is the user's answer to a failure.
+    was_asked = last.undoes or last.undoes_revision or last.restores
     is_recent = age_ms < _FAILURE_SHOWN_MS and all(each.created_at_ms <= last.phase_since_ms for each in app.history)
     if last.phase == pb.APP_UPDATE_PHASE_FAILED and is_recent and app.status.phase not in ("Running", "Sleeping"):
         yield Severity.ERROR, "UpdateFailed", last.message, describe
-    elif last.phase != pb.APP_UPDATE_PHASE_SUCCEEDED and not (last.undoes or last.undoes_revision) and is_recent:
+    elif last.phase != pb.APP_UPDATE_PHASE_SUCCEEDED and not was_asked and is_recent:
         yield Severity.WARNING, "UpdateFailed", last.message, describe
     elif state.obstacle:
         yield Severity.WARNING, "UpdateSkipped", f"the scheduled update was skipped: {state.obstacle}", describe

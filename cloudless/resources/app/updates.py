@@ -73,6 +73,10 @@ _ACTIVITIES: Final[Mapping[AppUpdatePhase | None, str]] = {
     AppUpdatePhase.RESTORING: "returns to the old data",
     AppUpdatePhase.RECOVERING: "runs the old images",
 }
+_OF_RESTORES: Final[Mapping[AppUpdatePhase | None, str]] = {
+    AppUpdatePhase.REVERTING: "stops the app",
+    AppUpdatePhase.RECOVERING: "starts the app",
+}
 
 
 @quick_frozen
@@ -122,6 +126,12 @@ class AppUpdate:
     replica: str = ""
     undoes_revision: Annotated[int, Since(18)] = 0
     watched_routes: Annotated[tuple[str, ...], Since(19)] = ()
+    restores: Annotated[str, Since(19)] = ""
+
+    @property
+    def was_asked_to_return(self) -> bool:
+        """Returns whether a user began it to go back, so that its rollback is no failure."""
+        return bool(self.undoes or self.undoes_revision or self.restores)
 
 
 @quick_frozen
@@ -171,11 +181,14 @@ def is_running(update: Any) -> bool:
 
 def activity(update: Any) -> str:
     """What an update of the API is doing; empty if it has ended."""
-    return describe_step(update.number, _phase_of(update), update.message) if is_running(update) else ""
+    return describe_step(update, _phase_of(update)) if is_running(update) else ""
 
 
-def describe_step(number: int, phase: AppUpdatePhase | None, message: str) -> str:
-    return f"update {number} {_ACTIVITIES.get(phase, 'is in progress')}" + (f": {message}" if message else "")
+def describe_step(update: Any, phase: AppUpdatePhase | None) -> str:
+    """`update` is an AppUpdate or its message."""
+    subject = f"the restore of point {update.restores}" if update.restores else f"update {update.number}"
+    doing = (_OF_RESTORES.get(phase) if update.restores else None) or _ACTIVITIES.get(phase, "is in progress")
+    return f"{subject} {doing}" + (f": {update.message}" if update.message else "")
 
 
 def in_progress(namespace: str, name: str, step: str) -> FailedPrecondition:

@@ -8,6 +8,7 @@ from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.volumes.core.restore_points import points_of
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.errors import Conflict, FailedPrecondition, NotFound
@@ -33,6 +34,11 @@ def find_revision(app: App, number: int) -> AppRevision:
     kept = ", ".join(str(each.number) for each in app.history) or "none"
     what = f"revision {number}" if number > 0 else "earlier revision" if app.history else "revision"
     raise NotFound(f"app {app.metadata.name} has no {what}", reason="RevisionNotKept", remedy=f"its revisions: {kept}")
+
+
+def kept_revisions(state: State, app: App) -> list[AppRevision]:
+    """Returns every revision that the app can return to: those of its history, and those of its restore points."""
+    return [*app.history, *(point.app_revision for point in points_of(state, app) if app.history)]
 
 
 def unjudged(revision: AppRevision) -> AppRevision:
@@ -104,7 +110,7 @@ def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
 def require_no_update(app: App) -> None:
     """Raises FailedPrecondition (UpdateInProgress). An update's rollback relies on the app staying as it is."""
     if app.update is not None and (running := app.update.running) is not None:
-        step = describe_step(running.number, running.phase, running.message)
+        step = describe_step(running, running.phase)
         raise in_progress(app.metadata.namespace, app.metadata.name, step)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from cloudless.coordinator.apps.core.history import kept_revisions
 from cloudless.coordinator.apps.core.members import Members, Name, metadata_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.schedules import schedules_in
@@ -60,7 +61,8 @@ def orphans(leftovers: Members, staying: Iterable[WorkloadRecord]) -> set[Name]:
 def in_use(state: State, resources: Members, app: App) -> set[Name]:
     """The configuration that a replica, a route, a backup or a rollback still needs. A replica of an earlier generation
     may restart before its rollout ends."""
-    used = {(member.kind, member.name) for revision in app.history for member in revision.members if member.stored}
+    revisions = kept_revisions(state, app)
+    used = {(member.kind, member.name) for revision in revisions for member in revision.members if member.stored}
     for (kind, name), record in resources.items():
         if kind == "Workload" and not record.deleting:
             running = {replica.generation for replica in state.replicas_of(app.metadata.namespace, name)}

@@ -34,7 +34,7 @@ def app_status(state: State, app: App, resources: Namespace) -> AppStatus:
     elif wanted and not records:
         phase, message = "Down", ""
     elif app.update is not None and (update := app.update.running) is not None:
-        phase, message = "Updating", describe_step(update.number, update.phase, update.message)
+        phase, message = "Updating", describe_step(update, update.phase)
     elif missing:
         phase, message = "Degraded", f"workload {missing[0]} was deleted"
     else:

@@ -11,6 +11,7 @@ from cloudless.api.v1 import app_pb2 as pb
 from cloudless.coordinator.access.secrets import proposals
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
+from cloudless.coordinator.apps.core.history import kept_revisions
 from cloudless.coordinator.core.state import State
 from cloudless.core.secret import SecretRecord
 from cloudless.core.spec import Metadata
@@ -56,8 +57,8 @@ def opened(state: State, envelope: Envelope, app: App, revision: AppRevision) ->
 
 
 def unused(state: State, app: Metadata) -> list[DeleteSecret]:
-    """The commands that remove the contents that no revision of the app needs."""
+    """The commands that remove the contents that no revision or restore point of the app needs."""
     stored = state.table(App).get((app.namespace, app.name))
-    needed = {each.content_secret for each in stored.history} if stored else set()
+    needed = {each.content_secret for each in kept_revisions(state, stored)} if stored else set()
     names = state.links.find("Secret", app.namespace, (REVISION_OF, app.name))
     return [DeleteSecret(app.namespace, name) for name in sorted(names) if name not in needed]

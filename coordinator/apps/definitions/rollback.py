@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Callable
 from enum import Enum, auto
 from typing import Any
 
@@ -43,6 +44,17 @@ async def roll_back(
 ) -> Outcome:
     """Without a `number`, to the newest earlier revision that has not failed."""
     earlier = history.find_revision(app, number) if number else history.rollback_target(app)
+    outcome = await return_to(stage, app, earlier, reach=reach, erase_data=erase_data, await_images=await_images)
+    for each in (each for each in history.judged_history(app)[:-1] if each.outcome == FAILED):
+        if not number and each.number > earlier.number:
+            outcome.warnings.append(f"revision {each.number} is skipped, because it has failed: {each.failure}")
+    return outcome
+
+
+async def return_to(
+    stage: Stage, app: App, earlier: AppRevision, *, reach: Reach, erase_data: bool, await_images: bool = False
+) -> Outcome:
+    """Applies an earlier revision again. It may be one that only a restore point still has."""
     envelope = Envelope.of(stage.backend.keyring)
     content = contents.opened(stage.state, envelope, app, earlier)
     of_logins = logins.keep_newest(stage.state, envelope, app, content)
@@ -61,11 +73,9 @@ async def roll_back(
     kept = [_kept_closed(each) for each in closed]
     outcome.findings += kept
     outcome.warnings += (*map(str, kept), *of_logins)
-    for each in (each for each in history.judged_history(app)[:-1] if each.outcome == FAILED):
-        if each.number == number:
-            outcome.warnings.append(f"revision {number} has failed before: {each.failure}")
-        elif not number and each.number > earlier.number:
-            outcome.warnings.append(f"revision {each.number} is skipped, because it has failed: {each.failure}")
+    for each in history.judged_history(app)[:-1]:
+        if (each.number, each.outcome) == (earlier.number, FAILED):
+            outcome.warnings.append(f"revision {each.number} has failed before: {each.failure}")
     return outcome
 
 
@@ -92,10 +102,15 @@ async def undo_revision(
     outcome = await roll_back(
         stage, app, history.rollback_target(app, before=number).number, erase_data=erase_data, reach=reach
     )
-    store, app = stage.backend.store, history.find_app(stage.state, app.metadata.namespace, app.metadata.name)
-    draft = Draft(stage.state, app, index=store.snapshot.index, deadlines=Deadlines(store.now_ms()))
-    starting.begin_revision_undo(draft, number, actor=actor, cause=cause)
-    for step in entry.steps if (entry := draft.entry()) else ():
-        await stage.backend.write(step.command)
+    await stage_undo(stage, app, lambda draft: starting.begin_revision_undo(draft, number, actor=actor, cause=cause))
     report(current(), outcome.findings)
     return outcome
+
+
+async def stage_undo(stage: Stage, app: App, begin: Callable[[Draft], None]) -> None:
+    """Stages what `begin` decides for the app as the stage has left it."""
+    store, app = stage.backend.store, history.find_app(stage.state, app.metadata.namespace, app.metadata.name)
+    draft = Draft(stage.state, app, index=store.snapshot.index, deadlines=Deadlines(store.now_ms()))
+    begin(draft)
+    for step in entry.steps if (entry := draft.entry()) else ():
+        await stage.backend.write(step.command)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import hmac
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import app_backup_pb2 as pb
@@ -14,19 +16,24 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.members import Members, Name
 from cloudless.coordinator.apps.definitions import contents, resources
-from cloudless.coordinator.apps.offsite.coverage import has_data, local_images
+from cloudless.coordinator.apps.offsite.coverage import local_images
+from cloudless.coordinator.apps.restore_points import plan
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
-from cloudless.coordinator.volumes.core.inventory import may_mount
-from cloudless.coordinator.volumes.core.schedules import policy_of
+from cloudless.coordinator.volumes.core.protection import is_covered, protection_of
+from cloudless.coordinator.volumes.core.schedules import followed_by, policy_of
+from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.label_matching import replica_labels, selects
 from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.model import App
 from cloudless.resources.ingress.model import IngressSpec
-from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.snapshotschedule.model import DEFAULT
+from cloudless.resources.volume.model import PersistentVolume, is_external
 from cloudless.resources.volume.policy import location_of
+from cloudless.resources.volumesnapshot.model import VolumeRepository
 
 DIGEST_PURPOSE: Final = "cloudless off-site app digest"  # of its key
 
@@ -46,12 +53,21 @@ def backup_of(state: State, envelope: Envelope, app: App, present: members.Names
         local_images=local,
         workloads=[_resource(envelope, "Workload", each).workload for each in workloads],
     )
-    volumes = {name: each for name, each in present.items() if name[0] == "Volume" and _is_its(each, own, workloads)}
+    volumes = {("Volume", each.metadata.name): each for each in plan.volumes_of(state, app)}
     backup.volumes.extend(_volume(state, each) for each in volumes.values())
+    backup.snapshots.extend(snapshots_of(state, app))
+    followed = (followed_by(state, each) for each in volumes.values())
+    schedules = {each.metadata.name: each for each in followed if each and each.metadata.name != DEFAULT}
+    for _, each in sorted(schedules.items()):
+        request = backup.schedules.add(metadata=to_proto(each.metadata, spec_pb2.Metadata))
+        request.spec.CopyFrom(to_proto(each.spec, type(request.spec)))
+    if (target := protection_of(state).offsite) is not None:
+        backup.location = location_of(target.destination)
+    backup.default_protection = any(is_covered(state, each) for each in volumes.values())
     buckets = {each.spec.bucket.name for each in workloads if each.spec.bucket}
     backup.buckets.extend(sorted(buckets | {name for kind, name in own if kind == "Bucket"}))
 
-    routes = _routes_by_hand(present, own)
+    routes = _routes_by_hand(present, own) | _policies_by_hand(present, workloads)
     needed = leftovers.in_use(state, {**own, **volumes, **routes}, App(app.metadata, history=(app.current,)))
     needed |= {("ServiceAccount", each.spec.service_account) for each in workloads}
     if (git := app.spec.git) is not None:
@@ -87,19 +103,42 @@ def backup_of(state: State, envelope: Envelope, app: App, present: members.Names
 
 
 def digest_of(backup: pb.AppBackup, key: bytes) -> str:
-    """Keyed, because the log stores it and the backup has secrets."""
-    return hmac.digest(key, backup.SerializeToString(deterministic=True), "sha256").hex()[:32]
+    """Returns the digest of the app's definition, a dot, and that of its snapshots. The first is keyed, because the log
+    stores it and the backup has secrets."""
+    definition = pb.AppBackup()
+    definition.CopyFrom(backup)
+    definition.ClearField("snapshots")
+    digest = hmac.digest(key, definition.SerializeToString(deterministic=True), "sha256").hex()[:32]
+    return f"{digest}.{data_digest(backup.snapshots)}"
+
+
+def data_digest(snapshots: Iterable[pb.AppBackupSnapshot]) -> str:
+    return hashlib.sha256(repr([(each.volume, each.id, each.newest_id) for each in snapshots]).encode()).hexdigest()[
+        :16
+    ]
+
+
+def snapshots_of(state: State, app: App) -> Iterator[pb.AppBackupSnapshot]:
+    namespace, repositories = app.metadata.namespace, state.table(VolumeRepository)
+    for name, snapshot in plan.snapshots_for(state, app).items():
+        status, repository = snapshot.status, repositories[namespace, snapshot.status.repository]
+        own = own_snapshots(state, state.table(PersistentVolume)[namespace, name])
+        # A snapshot that the volume's contents do not descend from must not pass for a later one.
+        left = (each.status.id for each in own if is_usable(each) and each.status.history != status.history)
+        yield pb.AppBackupSnapshot(
+            volume=name,
+            repository=status.repository,
+            id=status.id,
+            root=status.root,
+            size_bytes=status.size_bytes,
+            newest_id=max((status.id, *left)),
+            location=location_of(repository.destination) if repository.destination else "",
+        )
 
 
 def is_down(app: App, present: Members) -> bool:
     wanted = [("Workload", each.name) for each in app.current.members if each.kind == "Workload"]
     return bool(wanted) and all(name not in present or present[name].deleting for name in wanted)
-
-
-def _is_its(volume: PersistentVolume, own: Members, workloads: list[WorkloadRecord]) -> bool:
-    name = volume.metadata.name
-    is_used = ("Volume", name) in own or any(may_mount(each.metadata.name, each.spec, name) for each in workloads)
-    return is_used and has_data(volume)
 
 
 def _volume(state: State, volume: PersistentVolume) -> pb.AppBackupVolume:
@@ -110,6 +149,7 @@ def _volume(state: State, volume: PersistentVolume) -> pb.AppBackupVolume:
         created_at_ms=volume.created_at_ms,
         has_snapshots=bool(policy.destination and policy.schedule),
         location=location_of(policy.destination) if policy.destination else "",
+        size_bytes=0 if volume.status.thin or is_external(volume.spec) else volume.status.size_bytes,
     )
 
 
@@ -122,6 +162,17 @@ def _routes_by_hand(present: Members, own: Members) -> dict[Name, Any]:
             if services and all(("Service", each) in own for each in services):
                 found[name] = record
     return found
+
+
+def _policies_by_hand(present: Members, workloads: list[WorkloadRecord]) -> dict[Name, Any]:
+    """Returns the network policies and disruption budgets of no app that select one of these workloads."""
+    labels = [replica_labels(each.metadata, each.spec) for each in workloads]
+    return {
+        name: record
+        for name, record in present.items()
+        if name[0] in ("NetworkPolicy", "DisruptionBudget") and not members.is_owned(record.metadata)
+        if any(selects(record.spec.selector, each) for each in labels)
+    }
 
 
 def _is_changed(name: Name, record: Any) -> bool:

@@ -11,6 +11,7 @@ from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp, protection_of
+from cloudless.coordinator.volumes.core.restore_points import has_data
 from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.volumes.core.snapshots import capture_obstacle, is_usable, own_snapshots
 from cloudless.core.model import WorkloadRecord
@@ -42,13 +43,6 @@ def of(state: State, target: OffsiteTarget, is_current: Callable[[App, SavedApp]
         covered_volumes=len(covered),
         pending=pending[:_GAPS_MAX],
         uncovered=islice((*others, *_uncovered(state)), _GAPS_MAX),
-    )
-
-
-def has_data(volume: PersistentVolume) -> bool:
-    status = volume.status
-    return bool(status.node_id or is_external(volume.spec)) and not (
-        volume.deleting or status.copy_of or status.kept_from
     )
 
 

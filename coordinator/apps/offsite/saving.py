@@ -1,30 +1,38 @@
-"""Writes the copy of each app to the off-site target: after it has changed or was lost there, and once a day."""
+"""Records the restore points of each app, and writes its copy to the off-site target: after the app or its snapshots
+have changed, after the copy was lost there, and once a day."""
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 import structlog
 
+from cloudless.aio import work_pool
 from cloudless.backups.repository import app_copies
 from cloudless.backups.repository.about import APP, About, external_key
-from cloudless.backups.repository.repository import Objects, Repository
+from cloudless.backups.repository.repository import Objects, Reference, Repository
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import members
 from cloudless.coordinator.apps.offsite import backups
-from cloudless.coordinator.apps.offsite.coverage import has_data
 from cloudless.coordinator.apps.offsite.state import RecordSavedApps
+from cloudless.coordinator.apps.restore_points import plan
 from cloudless.coordinator.backup.upload import in_daemon_thread
+from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp, protection_of
+from cloudless.coordinator.volumes.core.restore_points import POINTS, has_data, points_of
+from cloudless.coordinator.volumes.core.snapshots import is_restorable
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
@@ -32,12 +40,17 @@ from cloudless.core.syntax.labels import APP as APP_LABEL
 from cloudless.core.syntax.labels import RESTORED_FROM
 from cloudless.errors import CloudlessError, Corrupt, NotFound, PermissionDenied, Unavailable
 from cloudless.resources.app.model import App
+from cloudless.resources.app.restore_point import RestorePoint, RestorePointCopy
 from cloudless.resources.bucket.model import Bucket
 from cloudless.resources.configmap.model import ConfigMap
+from cloudless.resources.disruptionbudget.model import DisruptionBudget
 from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.networkpolicy.model import NetworkPolicy
 from cloudless.resources.serviceaccount.model import ServiceAccount
 from cloudless.resources.snapshotschedule.model import SnapshotSchedule
 from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.policy import location_of
+from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 from cloudless.s3.endpoint import S3Directory, S3Location
 
 log = structlog.get_logger(__name__)
@@ -53,16 +66,31 @@ _DELETED, _DOWN = "deleted", "down"
 Open = Callable[[S3Location], contextlib.AbstractContextManager[Objects]]
 
 
+def _open(at: S3Location) -> contextlib.AbstractContextManager[Objects]:
+    return contextlib.closing(S3Directory(at))
+
+
 class Saver:
-    """One pass over all apps. Blocks, and raises only if the credentials cannot be opened."""
+    """One pass over all apps. Blocks, and raises only if the credentials cannot be opened.
+
+    Without `compares`, it looks only at the apps that have other snapshots than their latest copy."""
 
     def __init__(
-        self, state: State, envelope: Envelope, target: OffsiteTarget, *, now_ms: int, open_: Open, reads_back: bool
+        self,
+        state: State,
+        envelope: Envelope,
+        target: OffsiteTarget,
+        *,
+        now_ms: int,
+        open_: Open,
+        reads_back: bool,
+        compares: bool = True,
     ) -> None:
-        self._reads_back = reads_back
+        self._reads_back, self._compares = reads_back, compares
         self._state, self._envelope, self._target, self._now_ms, self._open = state, envelope, target, now_ms, open_
         self._values = destinations.credentials(state, envelope, "", target.destination, now_ms=now_ms)
         self._outage = ""  # an error of the endpoint, for which each further app would wait as long
+        self.copies = plan.Copies()
 
     def run(self, digest_key: bytes) -> RecordSavedApps:
         last = {each.key: each for each in protection_of(self._state).saved_apps}
@@ -75,15 +103,22 @@ class Saver:
             for app in apps:
                 new = SavedApp(namespace, app.metadata.name, app.created_at_ms)
                 before = last.pop(new.key, new)
-                if (after := self._attempt(before, lambda: self._save(app, present, before, digest_key))) != before:  # noqa: B023
-                    saved.append(after)
-        for before in last.values():
+                after = before
+                if self._compares or self._has_new_data(app, before):
+                    after = self._attempt(before, functools.partial(self._save, app, present, before, digest_key))
+                saved += [after] if after != before else []
+                self._delete_expired(app, after)
+        for before in last.values() if self._compares else ():
             after = self._attempt(before, lambda: self._retire(before, _DELETED))  # noqa: B023
             if not after.failure:
                 forgotten.append(after)
             elif after != before:
                 saved.append(after)
         return RecordSavedApps(self._target.since_ms, tuple(saved), tuple(forgotten))
+
+    def _has_new_data(self, app: App, saved: SavedApp) -> bool:
+        data = backups.data_digest(backups.snapshots_of(self._state, app))
+        return not (saved.failure or saved.digest == _DOWN or saved.digest.endswith(data))
 
     def _attempt(self, before: SavedApp, work: Callable[[], SavedApp]) -> SavedApp:
         try:
@@ -95,7 +130,7 @@ class Saver:
 
     def _save(self, app: App, present: members.Namespace, before: SavedApp, digest_key: bytes) -> SavedApp:
         if before.saved_at_ms and (self._reads_back or before.failure or not before.digest):
-            before = self._read_back(before, digest_key)
+            before = self._read_back(app, before, digest_key)
         is_down = backups.is_down(app, present)
         if is_down and before.saved_at_ms:  # only the earlier copy still knows all of its volumes
             return replace(
@@ -119,13 +154,39 @@ class Saver:
             continues=int(earlier) if earlier.isascii() and earlier.isdigit() and len(earlier) < 16 else 0,
         )
         with self._repository(before) as repository:
-            app_copies.write(repository, data, about)
+            spared = {_reference(copy) for copy in self._copies_of(points_of(self._state, app), before).values()}
+            written = app_copies.write(repository, data, about, spared=spared)
+        repeats = digest.partition(".")[0] == before.digest.partition(".")[0]
+        self.copies.written[before.key] = RestorePointCopy(*self._place(before), written.id, written.root, repeats)
         return replace(before, saved_at_ms=self._now_ms, revision=app.current.number, digest=digest)
 
-    def _read_back(self, saved: SavedApp, digest_key: bytes) -> SavedApp:
+    def _copies_of(self, points: Iterable[RestorePoint], app: SavedApp) -> dict[Key, RestorePointCopy]:
+        """Returns the copies of these points that are at the present target, by the key of their point."""
+        copies = ((POINTS.key(point), point.copy) for point in points)
+        return {key: copy for key, copy in copies if copy and (copy.location, copy.repository) == self._place(app)}
+
+    def _delete_expired(self, app: App, saved: SavedApp) -> None:
+        """Deletes the copies of expired points, unless a copy is the first of its definition. A point whose copy cannot
+        be deleted stays, so that the next pass tries again."""
+        expired = plan.expired(self._state, points_of(self._state, app))
+        doomed = {key: copy for key, copy in self._copies_of(expired, saved).items() if copy.repeats}
+        with contextlib.suppress(CloudlessError), contextlib.ExitStack() as stack:
+            if doomed and not saved.failure:
+                repository = stack.enter_context(self._repository(saved))
+                newest = repository.references()[-1:]
+                for key, copy in list(doomed.items()):
+                    if _reference(copy) not in newest:
+                        repository.objects.delete(_reference(copy).object_name)
+                    del doomed[key]
+        self.copies.undeleted |= doomed.keys()
+
+    def _read_back(self, app: App, saved: SavedApp, digest_key: bytes) -> SavedApp:
         """What the bucket really has."""
         with self._repository(saved) as repository:
             found = app_copies.read_back(repository, since_ms=saved.saved_at_ms)
+            copies = self._copies_of(points_of(self._state, app), saved)
+            stored = set(repository.references()) if copies else set()
+        self.copies.lost |= {key for key, copy in copies.items() if _reference(copy) not in stored}
         if found is None:
             log.warning("offsite.app_copy_lost", namespace=saved.namespace, app=saved.name)
             return replace(saved, saved_at_ms=0, digest="")
@@ -143,10 +204,38 @@ class Saver:
     def _repository(self, app: SavedApp) -> Iterator[Repository]:
         if self._outage:
             raise Unavailable(self._outage)
-        to = self._target.destination
-        name = hashlib.sha256("/".join(map(str, (to.secret, *app.key))).encode()).hexdigest()[:32]
-        with self._open(destinations.location(to, self._values, name)) as objects:
+        _, name = self._place(app)
+        with self._open(destinations.location(self._target.destination, self._values, name)) as objects:
             yield Repository(objects, external_key(self._values["PASSWORD"], name))
+
+    def _place(self, app: SavedApp) -> tuple[str, str]:
+        """Returns the target's location, and the id of the app's repository there."""
+        to = self._target.destination
+        return location_of(to), hashlib.sha256("/".join(map(str, (to.secret, *app.key))).encode()).hexdigest()[:32]
+
+
+def _reference(copy: RestorePointCopy) -> Reference:
+    return Reference(copy.id, copy.root)
+
+
+def one_pass(
+    state: State,
+    envelope: Envelope,
+    digest_key: bytes,
+    *,
+    now_ms: int,
+    reads_back: bool,
+    compares: bool,
+    open_: Open = _open,
+) -> list[Command]:
+    """Writes the copies that are due, and returns the entries that record them and the restore points. Blocks."""
+    copies, commands = plan.Copies(), list[Command]()
+    if (target := protection_of(state).offsite) is not None:
+        saver = Saver(state, envelope, target, now_ms=now_ms, open_=open_, reads_back=reads_back, compares=compares)
+        saved, copies = saver.run(digest_key), saver.copies
+        commands += [saved] if saved.saved or saved.forgotten else []
+    # The points come first: whoever sees that an app is saved expects its point.
+    return [*plan.entries(state, copies, now_ms=now_ms), *commands]
 
 
 class AppSaving(LeaderLoop):
@@ -155,6 +244,7 @@ class AppSaving(LeaderLoop):
         self._store, self._envelope = backend.store, Envelope.of(backend.keyring)
         self._keyring = backend.keyring
         self._seen: object = None
+        self._seen_data: object = None
         self._seen_at_ms = self._read_back_at_ms = 0
 
     def begin_term(self) -> None:
@@ -162,28 +252,26 @@ class AppSaving(LeaderLoop):
 
     async def lead(self, term: int) -> None:
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
-        if (target := protection_of(state).offsite) is None:
+        target, saved = protection_of(state).offsite, protection_of(state).saved_apps
+        if target is None and not len(state.table(VolumeSnapshot)) + len(state.table(RestorePoint)):
             return
-        inputs = _inputs(state)
-        saved = protection_of(state).saved_apps
+        inputs, data = _inputs(state), _data_inputs(state)
         reads_back = not 0 <= now_ms - self._read_back_at_ms < _RECHECK_MS
         retries = any(each.failure for each in saved) and not 0 <= now_ms - self._seen_at_ms < RETRY_MS
         is_set_again = any(not (each.digest or each.failure) for each in saved)
-        if inputs == self._seen and not (reads_back or retries or is_set_again):
+        compares = inputs != self._seen or reads_back or retries or is_set_again
+        if not compares and data == self._seen_data:
             return
-        saver = Saver(
-            state,
-            self._envelope,
-            target,
-            now_ms=now_ms,
-            open_=lambda at: contextlib.closing(S3Directory(at)),
-            reads_back=reads_back,
-        )
         digest_key = self._keyring.derive(backups.DIGEST_PURPOSE)
-        command = await in_daemon_thread(lambda: saver.run(digest_key))
-        if command.saved or command.forgotten:
+        work = functools.partial(
+            one_pass, state, self._envelope, digest_key, now_ms=now_ms, reads_back=reads_back, compares=compares
+        )
+        commands = await (in_daemon_thread(work) if target else work_pool.run(ACTOR, work))
+        for command in commands:
             await self._store.propose(command, actor=ACTOR, term=term)
-        self._seen, self._seen_at_ms = inputs, now_ms
+        self._seen, self._seen_data = inputs, data
+        if compares:
+            self._seen_at_ms = now_ms
         if reads_back:
             self._read_back_at_ms = now_ms
 
@@ -198,11 +286,22 @@ class AppSaving(LeaderLoop):
 def _inputs(state: State) -> object:
     """All that the copies are made of. Comparing two is fast, because unchanged parts are the same objects."""
     kinds: tuple[type[Any], ...] = (ConfigMap, Ingress, Bucket, ServiceAccount, SnapshotSchedule)
+    kinds += (NetworkPolicy, DisruptionBudget)
     workloads = ((key, each) for key, each in state.workloads.items() if APP_LABEL in each.metadata.labels)
     return (
+        (protection_of(state).copies, schema_of_all(state)),
         (protection_of(state).offsite, state.table(SealedKey), state.table(SecretRecord), state.table(ImportedImage)),
         {key: (each.metadata, each.spec, each.current, each.created_at_ms) for key, each in state.table(App).items()},
         {key: (each.metadata, each.spec, each.deleting) for key, each in workloads},
         {key: (each.metadata, each.spec, has_data(each)) for key, each in state.table(PersistentVolume).items()},
         [{key: (each.metadata, each.spec) for key, each in state.table(kind).items()} for kind in kinds],
+    )
+
+
+def _data_inputs(state: State) -> object:
+    """Returns all that decides which snapshots a restore point has."""
+    return (
+        {key: (each.status.phase, is_restorable(state, each)) for key, each in state.table(VolumeSnapshot).items()},
+        {key: each.status.history for key, each in state.table(PersistentVolume).items()},
+        {key for key, each in state.table(App).items() if each.update and each.update.running},
     )

@@ -93,7 +93,7 @@ class Draft:
         number, now_ms = self.update.number + 1 if self.stored.updates else 1, self.deadlines.now_ms
         update = replace(update, number=number, id=self.index, started_at_ms=now_ms, phase_since_ms=now_ms)
         # Aborted updates go first, so that they do not displace the one that an undo needs.
-        earlier = [each for each in self.stored.updates if each.revision or each.undoes or each.undoes_revision]
+        earlier = [each for each in self.stored.updates if each.revision or each.was_asked_to_return]
         self.stored = replace(self.stored, updates=(*earlier, update)[-_UPDATES_KEPT:], obstacle="")
 
     def change(self, **fields: Any) -> None:

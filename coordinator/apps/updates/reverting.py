@@ -39,7 +39,8 @@ def revert(draft: Draft, cause: str) -> None:
     else:
         draft.start()
     draft.enter(Phase.REVERTING if update.volumes else Phase.RECOVERING, cause=cause[:TEXT_MAX])
-    draft.emit("update_reverting", f"returns to the old images: {draft.update.cause}", Severity.WARNING)
+    goal = "an earlier state" if update.restores else "the old images"
+    draft.emit("update_reverting", f"returns to {goal}: {draft.update.cause}", Severity.WARNING)
 
 
 def restore(draft: Draft) -> None:
@@ -172,7 +173,9 @@ def _summary(draft: Draft) -> str:
         data = " and the old data" + ("" if len(restored) == len(update.volumes) else f" of only {', '.join(restored)}")
     if outside and update.restore_data:
         data += f"; not restored, because no snapshot has it: {', '.join(outside)[:TEXT_MAX]}"
-    lead = (
-        update.cause if update.undoes or update.undoes_revision else f"update {update.number} failed ({update.cause})"
-    )
+    if update.restores:
+        left = f"; not restored: {', '.join(outside + [each.name for each in update.volumes if not each.restored])}"
+        is_whole = not outside and len(restored) == len(update.volumes)
+        return update.cause + ("" if is_whole else left[:TEXT_MAX])
+    lead = update.cause if update.was_asked_to_return else f"update {update.number} failed ({update.cause})"
     return f"{lead}; the app has the old images{data}"

@@ -215,11 +215,16 @@ def begin_revision_undo(draft: Draft, number: int, *, actor: str, cause: str) ->
             if why := volumes.restore_obstacle(draft.state, draft.app, volume):
                 raise _no_undo(why, "restore single volumes with `cloudlessctl volume restore`", draft)
             held.append(AppUpdateVolume(volume.metadata.name, before=snapshot.metadata.name))
+    begin_restore(draft, AppUpdate(actor=actor, undoes_revision=number, volumes=tuple(held)), cause=cause)
+
+
+def begin_restore(draft: Draft, update: AppUpdate, *, cause: str) -> None:
+    """Stops the app, returns the volumes of `update` to their snapshots, and starts the app as it is defined now."""
     watched = tuple(AppUpdateWorkload(each.metadata.name, health.expected_of(each)) for each in members(draft))
-    draft.add(AppUpdate(actor=actor, restore_data=True, undoes_revision=number, workloads=watched, volumes=tuple(held)))
+    draft.add(replace(update, restore_data=True, workloads=watched))
     reverting.revert(draft, cause)
     for name, record in draft.records.items():
-        if held and record.preparation is not None:  # it would start the outgoing version on the restored data
+        if update.volumes and record.preparation is not None:  # it would start the outgoing version on the old data
             draft.commands.append(AdvancePreparation(draft.namespace, name, record.generation))
 
 

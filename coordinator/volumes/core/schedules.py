@@ -52,11 +52,13 @@ def followed_by(state: State, volume: PersistentVolume) -> SnapshotSchedule | No
 
 
 def _fabric_default(state: State, volume: PersistentVolume) -> SnapshotSchedule | None:
-    """Hourly. Each volume has a minute of its own, so that a node's snapshots do not all begin at once."""
+    """Hourly. Each app has a minute of its own, so that a node's snapshots do not all begin at once, and yet those
+    of a restore point are of nearly one moment."""
     target = None if is_external(volume.spec) else offsite_for(state, volume)
     if target is None and not is_covered(state, volume):
         return None
-    minute = zlib.crc32(f"{volume.metadata.namespace}/{volume.metadata.name}".encode()) % 60
+    owner = volume.metadata.labels.get(APP) or min(filter(None, _apps_of(state, volume)), default=volume.metadata.name)
+    minute = zlib.crc32(f"{volume.metadata.namespace}/{owner}".encode()) % 60
     policy = SnapshotPolicy(schedule=f"{minute} * * * *", keep=DEFAULT_RECENT)
     if target is not None:
         policy = SnapshotPolicy(schedule=target.schedule or policy.schedule, keep=OFFSITE_RECENT)

@@ -9,8 +9,9 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.storage.core.storage_nodes import STARTING, holders
-from cloudless.coordinator.volumes.core.inventory import disk_room_bytes, is_available
+from cloudless.coordinator.volumes.core.inventory import disk_room_bytes, grouped, is_available
 from cloudless.coordinator.volumes.core.protection import DISK_MARGIN_BYTES, KEEP_DAYS, offsite_for
+from cloudless.coordinator.volumes.core.restore_points import kept_of_day
 from cloudless.coordinator.volumes.core.schedules import is_default_local, policy_of
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, snapshots_of
 from cloudless.coordinator.volumes.core.standbys import latest_standby
@@ -93,9 +94,9 @@ def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[Vol
 
 
 def daily(state: State, volume: PersistentVolume, ready: Sequence[VolumeSnapshot]) -> list[VolumeSnapshot]:
-    """Those of a default schedule that stay beside the newest: the first of each of the last days that have one."""
-    first = {each.status.started_at_ms // _DAY_MS: each for each in reversed(ready) if is_default(each)}
-    return list(first.values())[: kept_days(state, volume)]
+    """Those of a default schedule that stay beside the newest: one of each of the last days that have one."""
+    days = grouped((each.status.started_at_ms // _DAY_MS, each) for each in ready if is_default(each))
+    return [kept_of_day(state, of_day) for of_day in list(days.values())[-kept_days(state, volume) :]]
 
 
 def kept_days(state: State, volume: PersistentVolume) -> int:

@@ -21,6 +21,9 @@ from cloudless.ctl.resources.app.resource import HISTORY_HEADINGS, STUB, current
 from cloudless.errors import NotFound
 
 Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("app"))]
+KeepClosed = Annotated[
+    bool, typer.Option("--keep-closed", help="Leave closed the routes and ports that the revision would open.")
+]
 
 
 @command("history")
@@ -105,16 +108,15 @@ def rollback(
     timeout: options.Timeout = "5m",
     erase_data: options.EraseData = False,
     allow_wider: options.AllowWider = False,
-    keep_closed: Annotated[
-        bool, typer.Option("--keep-closed", help="Leave closed the routes and ports that the revision would open.")
-    ] = False,
+    keep_closed: KeepClosed = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Return to the resources and images of an earlier revision.
 
     The rollback is a new revision. Volumes keep their present data, which an older version may not be able to read.
     With --restore-data they return to their snapshots from before the latest change of images, and their present data
-    is kept as snapshots. Host paths, buckets and excluded volumes are never restored.
+    is kept as snapshots. Host paths, buckets and excluded volumes are never restored. For another time, use
+    `app restore`.
 
     If the revision would let more clients in than now, choose --keep-closed or --allow-wider.
 

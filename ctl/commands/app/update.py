@@ -64,7 +64,7 @@ def update(
         cancellation = pb.CancelAppUpdateRequest(namespace=app.namespace, name=name)
         begun = rpc.CancelAppUpdate(app.client, cancellation).update
         wanted = (pb.APP_UPDATE_PHASE_ABORTED, pb.APP_UPDATE_PHASE_ROLLED_BACK)
-        _conclude(app, name, begun, wanted, timeout_ms=timeout_ms if wait else 0, format=format)
+        conclude(app, name, begun, wanted, timeout_ms=timeout_ms if wait else 0, format=format)
         return
     request = pb.UpdateAppRequest(namespace=app.namespace, name=name, check=check, erase_data=erase_data)
     if restore_data is not None:
@@ -80,7 +80,7 @@ def update(
         app.note(f"warning: {what} gets no snapshot, so no rollback can restore it")
     for each in begun.images:
         app.note(updates.change(each))
-    _conclude(app, name, begun, (pb.APP_UPDATE_PHASE_SUCCEEDED,), timeout_ms=timeout_ms if wait else 0, format=format)
+    conclude(app, name, begun, (pb.APP_UPDATE_PHASE_SUCCEEDED,), timeout_ms=timeout_ms if wait else 0, format=format)
     if format == "table":
         note_protection(app, STUB.get(app, app.namespace, name))
 
@@ -106,7 +106,7 @@ def undo(app: App, request: pb.UndoAppUpdateRequest, *, yes: bool, timeout_ms: i
     answer = rpc.UndoAppUpdate(app.client, request, timeout_ms=_CHECK_MS)
     begun = answer.update
     if confirmed:
-        _conclude(app, name, begun, (pb.APP_UPDATE_PHASE_ROLLED_BACK,), timeout_ms=timeout_ms, format=format)
+        conclude(app, name, begun, (pb.APP_UPDATE_PHASE_ROLLED_BACK,), timeout_ms=timeout_ms, format=format)
         return
     when = _moment(STUB.get(app, app.namespace, name), begun, app.clock.now_ms())
     data = ", ".join(f"volume/{each.name}" for each in begun.volumes)
@@ -130,7 +130,7 @@ def _moment(item: app_pb2.App, undo: pb.AppUpdate, now_ms: int) -> str:
     return f"before update {undo.undoes}, {span(now_ms - at_ms)} ago"
 
 
-def _conclude(app: App, name: str, update: Any, wanted: tuple[int, ...], *, timeout_ms: int, format: str) -> None:
+def conclude(app: App, name: str, update: Any, wanted: tuple[int, ...], *, timeout_ms: int, format: str) -> None:
     """Raises FailedPrecondition (UpdateFailed) if it ends in a phase that is not `wanted`, and DeadlineExceeded."""
     number = update.number
 

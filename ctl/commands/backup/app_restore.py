@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2, volume_pb2
 from cloudless.api.v1.app_backup_pb2 import AppBackup, AppBackupVolume
-from cloudless.backups.repository import app_copies, catalog
+from cloudless.backups.repository import app_copies, points
 from cloudless.backups.repository.catalog import Stored
 from cloudless.core.rules.image import BUILT_REGISTRY, qualified_name
 from cloudless.core.syntax.labels import RESTORED_FROM
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.commands.backup import app_protection
 from cloudless.ctl.commands.backup.volume_restore import IMPORT_PREFIX, VolumeRestore
 from cloudless.ctl.commands.image.transfer import lister
 from cloudless.ctl.commands.volume.partial import refuse_partial
@@ -42,6 +43,7 @@ class Options:
     include_deleted: bool
     gateway: str
     timeout_ms: int
+    is_past: bool = False  # the user named a time, and the later snapshots are hidden
 
 
 @dataclass(eq=False, repr=False)
@@ -56,6 +58,7 @@ class AppRestore:
     _: KW_ONLY
     options: Options
     restored: set[tuple[str, str]]
+    is_exact: bool = False  # the user named this very copy, and does not want later data
     shortfalls: list[CloudlessError] = field(default_factory=list)  # what it lacks, although it is applied
 
     def __post_init__(self) -> None:
@@ -67,27 +70,28 @@ class AppRestore:
         """Returns the app once it is applied. Raises CloudlessError."""
         app, backup = self.app, self._backup
         if (present := self._present()) is not None and present.status.workloads and present.status.phase != "Down":
-            if (
-                present.metadata.annotations.get(RESTORED_FROM) == backup.metadata.annotations[RESTORED_FROM]
-                and not self.options.replaces
-            ):
+            if self._is_restored(present) and not self.options.replaces:
                 app.note(f"note: app/{self.name} is restored already")
                 return present
             raise FailedPrecondition(
                 f"app {app.namespace}/{self.name} exists, and nothing of it was changed",
                 reason="AppExists",
-                remedy=f"restore it into another namespace with -n, or first run `app delete {self.name}`, "
-                "which keeps its volumes",
+                remedy=f"return it to a restore point with `app restore {self.name}`, restore it into another "
+                f"namespace with -n, or first run `app delete {self.name}`, which keeps its volumes",
             )
         nodes = [each.node.id for each in NODE.items(app, Query())[0] if field_word(each.node, "state") == "Ready"]
         self._forget_absent_nodes(nodes)
         sources = {each.metadata.name: self._source(each) for each in backup.volumes}
+        for volume in backup.volumes:
+            volume.spec.size_bytes = _real_size(volume, sources[volume.metadata.name])
+        app_protection.keep_placement(backup)
         request = self._request()
         rpc.ApplyApp(app.client, _dry(request))  # a missing grant or quota must not wait for a long download
 
         # With the app in place, settings that a user made by hand do not count as stated by its source.
         rpc.PutApp(app.client, app_pb2.PutAppRequest(metadata=backup.metadata, spec=present.spec if present else None))
         self._put_missing()
+        app_protection.put_schedules(app, backup)
         for volume in backup.volumes:
             self._restore_volume(volume, sources)
         for bucket in backup.buckets:
@@ -95,8 +99,20 @@ class AppRestore:
         answer = rpc.ApplyApp(app.client, request)
         for warning in answer.warnings:
             app.note(f"warning: {warning}")
+        app_protection.note_lost_defaults(app, backup)
         self._check_images(nodes)
         return answer.app
+
+    def _is_restored(self, present: app_pb2.App) -> bool:
+        """Returns whether an earlier run has done what this one asks for."""
+        if present.metadata.annotations.get(RESTORED_FROM) != self._backup.metadata.annotations[RESTORED_FROM]:
+            return False
+        is_any_point = not (self.is_exact or self.options.is_past)
+        return is_any_point or any(each.cause == self._cause for each in present.history)
+
+    @property
+    def _cause(self) -> str:
+        return f"restore of {self.stored.id}"
 
     def _present(self) -> app_pb2.App | None:
         with contextlib.suppress(NotFound):
@@ -138,8 +154,8 @@ class AppRestore:
             return None
         if source is None and volume.has_snapshots and not (options.starts_empty or is_there):
             raise FailedPrecondition(
-                f"this bucket has no snapshot of volume {name}, whose snapshots went to {volume.location}; nothing of "
-                f"app {self.name} was changed",
+                f"this bucket has no snapshot of volume {name}{' from that time' * options.is_past}, whose snapshots "
+                f"went to {volume.location}; nothing of app {self.name} was changed",
                 reason="SnapshotNotFound",
                 remedy=f"restore it first with `backup restore-data s3://BUCKET volume/{name} -n {app.namespace}`, "
                 "or add --start-empty",
@@ -157,11 +173,16 @@ class AppRestore:
 
     def _latest(self, kind: str, name: str, created_at_ms: int) -> Stored | None:
         try:
-            return catalog.data_of(self.found, self.stored, kind=kind, name=name, created_at_ms=created_at_ms)
+            source, warning = points.data_of(
+                self.found, self.stored, f"{kind}/{name}", created_at_ms=created_at_ms, is_exact=self.is_exact
+            )
         except Corrupt as error:
             error.message = f"{kind} {name}: {error.message}"
             error.remedy += f"; run `backup restore-data ID -n {self.app.namespace}` for that, and repeat this command"
             raise
+        if warning:
+            self.app.note(f"warning: {warning}")
+        return source
 
     def _request(self) -> app_pb2.ApplyAppRequest:
         backup = self._backup
@@ -174,7 +195,7 @@ class AppRestore:
             spec=backup.spec,
             content=backup.content,
             images=backup.images,
-            cause=f"restore of {self.stored.id}",
+            cause=self._cause,
         )
 
     def _put_missing(self) -> None:
@@ -265,6 +286,14 @@ class AppRestore:
         return instant_and_age(source.about.taken_at_ms, self.app.clock.now_ms())
 
 
+def _real_size(volume: AppBackupVolume, source: Stored | None) -> int:
+    """Returns 0 for a volume that grows as it fills. A deployment states the size of its files again, although a volume
+    that was resized keeps its space."""
+    if not volume.spec.size_bytes:
+        return 0
+    return max(volume.spec.size_bytes, volume.size_bytes, source.about.volume_size_bytes if source else 0)
+
+
 def absent_images(references: Sequence[str], images: Sequence[Any]) -> list[str]:
     """The references that name none of these ImageInfo messages."""
     known = {text for each in images for text in (_identity(each.reference), each.digest)}
@@ -290,7 +319,7 @@ def _moved(backup: AppBackup, namespace: str) -> AppBackup:
 
 
 def _requests(backup: AppBackup) -> Iterator[Any]:
-    yield from (*backup.volumes, *backup.workloads)
+    yield from (*backup.volumes, *backup.workloads, *backup.schedules)
     for resource in (*backup.content.resources, *backup.resources):
         if (which := resource.WhichOneof("resource")) not in (None, "stored"):
             yield getattr(resource, which)

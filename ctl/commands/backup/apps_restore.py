@@ -68,15 +68,16 @@ def restore(
     volumes = set[tuple[str, str]]()
     for name in names:
         with _kept(errors, name):
-            stored = external.chosen(app, found, name)
+            stored = external.chosen(app, found, name, whole=options.is_past)
             with app.in_namespace(app.explicit_namespace or stored.about.namespace):
-                work = AppRestore(app, at, found, stored, options=options, restored=volumes)
+                work = AppRestore(app, at, found, stored, options=options, restored=volumes, is_exact="/" not in name)
                 applied.append((stored, work.run(), all(each.reason != "ImageMissing" for each in work.shortfalls)))
             errors += ((name, each) for each in work.shortfalls)
     for stored, item, can_start in applied:
         with _kept(errors, stored.source), app.in_namespace(item.metadata.namespace):
             if wait and can_start:
                 changes.await_workloads(app, item, timeout_ms=min(options.timeout_ms, _START_MS))
+            changes.note_protection(app, item)
     values = [external.data(stored) | {"namespace": item.metadata.namespace} for stored, item, _ in applied]
     lines = (
         f"app/{each['source']} restored in namespace {each['namespace']} from copy {each['id']}" for each in values

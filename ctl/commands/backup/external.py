@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import usage
+from cloudless.ctl.arguments import past_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.output.progress import Progress
-from cloudless.ctl.output.times import instant_and_age
+from cloudless.ctl.output.times import instant_and_age, local_time
 from cloudless.errors import Corrupt, FailedPrecondition, InvalidArgument, NotFound
 from cloudless.wording import counted
 
@@ -88,8 +88,10 @@ def credentials(at: Destination) -> dict[str, bytes]:
 
 
 @contextlib.contextmanager
-def snapshots(app: App, at: Destination, *, include_deleted: bool) -> Iterator[list[Stored]]:
-    """Oldest first, and at least one is readable. They can be read until the block ends."""
+def snapshots(app: App, at: Destination, *, include_deleted: bool, until: str = "") -> Iterator[list[Stored]]:
+    """Oldest first, and at least one is readable. They can be read until the block ends. `until` is the value of
+    --at."""
+    until_ms = past_ms(until, "--at", now_ms=app.clock.now_ms())
     try:
         from cloudless.backups.repository import catalog
     except ModuleNotFoundError as error:
@@ -112,14 +114,30 @@ def snapshots(app: App, at: Destination, *, include_deleted: bool) -> Iterator[l
                 reason="SnapshotCorrupt",
                 remedy=_UNREADABLE_REMEDY,
             )
-        yield found
+        yield _as_of(app, found, until_ms) if until_ms else found
 
 
-def chosen(app: App, found: list[Stored], wanted: str) -> Stored:
-    """Also tells the user which one it is, and how old."""
-    from cloudless.backups.repository import catalog
+def _as_of(app: App, found: list[Stored], until_ms: int) -> list[Stored]:
+    from cloudless.backups.repository import points
+
+    if not (earlier := points.as_of(found, until_ms)):
+        raise NotFound(
+            f"the bucket has nothing from before {local_time(until_ms)}",
+            reason="SnapshotNotFound",
+            remedy=f"its oldest snapshot is of {local_time(found[0].about.taken_at_ms)}; see `backup list`",
+        )
+    app.note(f"note: only what the bucket had at {local_time(until_ms)} is used")
+    return earlier
+
+
+def chosen(app: App, found: list[Stored], wanted: str, *, whole: bool = False) -> Stored:
+    """Also tells the user which one it is, and how old. With `whole`, the copy of an app gives way to an older one if
+    its snapshots have expired."""
+    from cloudless.backups.repository import catalog, points
 
     stored = catalog.choose(found, wanted)
+    if whole and "/" in wanted:
+        stored = points.newest_whole(found, stored)
     taken = instant_and_age(stored.about.taken_at_ms, app.clock.now_ms())
     app.note(f"using snapshot {stored.id} of {stored.source or 'an unknown volume'}, taken {taken}")
     if "/" in wanted and (unknown := sum(bool(each.problem and not each.source) for each in found)):
@@ -143,4 +161,5 @@ def data(stored: Stored) -> dict[str, Any]:
         "unreadable": about.unreadable,
         "repository": stored.repository_id,
         "problem": stored.problem,
+        "snapshots": [{"volume": each.volume, "id": each.root[: len(stored.id)]} for each in stored.parts],
     }

@@ -42,6 +42,7 @@ def extract(
     directory: Annotated[str, typer.Argument(metavar="DIRECTORY")],
     endpoint: external.Endpoint,
     credentials_file: external.CredentialsFile,
+    until: options.At = "",
     region: external.Region = "us-east-1",
     ca_file: external.CaFile = None,
     include_deleted: external.IncludeDeleted = False,
@@ -74,7 +75,7 @@ def extract(
     try:
         if directory != _STDOUT and os.path.lexists(directory) and set(os.listdir(directory)) - {"lost+found"}:
             raise FailedPrecondition(f"{directory} is not empty", reason="NotEmpty", remedy="name a new directory")
-        with external.snapshots(app, at, include_deleted=include_deleted) as found:
+        with external.snapshots(app, at, include_deleted=include_deleted, until=until) as found:
             stored = external.chosen(app, found, snapshot)
             if stored.about.kind == "app":
                 if path or prefix or directory == _STDOUT:

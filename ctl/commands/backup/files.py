@@ -19,6 +19,7 @@ def files(
     path: Path = "/",
     endpoint: external.Endpoint,
     credentials_file: external.CredentialsFile,
+    until: options.At = "",
     region: external.Region = "us-east-1",
     ca_file: external.CaFile = None,
     include_deleted: external.IncludeDeleted = False,
@@ -33,7 +34,7 @@ def files(
     cloudlessctl backup files s3://backups volume/photos /2025 --endpoint https://s3.example --credentials-file s3.env
     """
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
-    with external.snapshots(app, at, include_deleted=include_deleted) as found:
+    with external.snapshots(app, at, include_deleted=include_deleted, until=until) as found:
         from cloudless.backups.repository import object_files, object_list, paths
 
         stored = external.chosen(app, found, snapshot)

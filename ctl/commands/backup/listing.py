@@ -25,13 +25,16 @@ def list_snapshots(
 ) -> None:
     """List the snapshots in an external S3 bucket, oldest first. It needs no fabric.
 
-    The other commands take a snapshot's ID or NAME, or its SOURCE for the latest one.
+    The other commands take a snapshot's ID or NAME, or its SOURCE for the latest one. Each row of an app is a restore
+    point, and its SIZE includes its volumes.
 
     \b
     cloudlessctl backup list s3://backups --endpoint https://s3.example.com --credentials-file s3.env
     """
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
     with external.snapshots(app, at, include_deleted=include_deleted) as found:
+        from cloudless.backups.repository import points
+
         rows = [
             (
                 each.id,
@@ -40,10 +43,13 @@ def list_snapshots(
                 if each.problem
                 else (each.about.name or "-")
                 + " (incomplete)" * bool(each.about.unreadable)
-                + f" ({each.about.inactive})" * bool(each.about.inactive),
+                + f" ({each.about.inactive})" * bool(each.about.inactive)
+                + " (without its data)" * bool(points.expired_volumes(found, each) if each.parts else ()),
                 instant(each.about.taken_at_ms),
                 age(each.about.taken_at_ms, app.clock.now_ms()),
-                rough_bytes(each.about.size_bytes) if each.described else "-",
+                rough_bytes(each.about.size_bytes + sum(part.size_bytes for part in each.parts))
+                if each.described
+                else "-",
             )
             for each in found
         ]

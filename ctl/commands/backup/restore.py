@@ -26,6 +26,7 @@ def restore(
     snapshots: Annotated[list[str] | None, typer.Argument(metavar="[SNAPSHOT]...")] = None,
     endpoint: external.Endpoint,
     credentials_file: external.CredentialsFile,
+    until: options.At = "",
     name: Annotated[str, typer.Option("--as", metavar="NAME", help="Restore to this name.  [default: its own]")] = "",
     node: Annotated[str, options.node("--node", "The volume's node.  [default: the best that fits]")] = "",
     size: Annotated[
@@ -56,7 +57,8 @@ def restore(
     again. SNAPSHOT is an ID or a name from `backup list`, or one of these for the latest:
 
     app/NAME brings an app back, running, with its secrets, volumes and image digests. It goes into its original
-    namespace unless you give -n. Name several, or use --all. Apps get their copies from `backup target`.
+    namespace unless you give -n. Name several, or use --all. Apps get their copies from `backup target`. With an
+    ID or --at, the app returns with the data of that restore point. For an app that runs, use `app restore`.
 
     volume/NAME creates the volume in the current namespace. Its node downloads the data, and the next `compose up` or
     `app apply` uses it.
@@ -78,7 +80,7 @@ def restore(
     if yes and keep_volumes:
         raise usage("--yes replaces the contents of volumes, and --keep-volumes keeps them", "give one of them")
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
-    with external.snapshots(app, at, include_deleted=include_deleted) as found:
+    with external.snapshots(app, at, include_deleted=include_deleted, until=until) as found:
         from cloudless.backups.repository import catalog
 
         names = list(dict.fromkeys(snapshots or ()))
@@ -94,10 +96,11 @@ def restore(
                 include_deleted=include_deleted,
                 gateway=gateway,
                 timeout_ms=timeout_ms,
+                is_past=bool(until),
             )
             access = ["--endpoint", endpoint, "--credentials-file", str(credentials_file)]
             access += ["--region", region] * (region != "us-east-1") + ["--ca-file", str(ca_file)] * bool(ca_file)
-            access += ["--include-deleted"] * include_deleted
+            access += ["--include-deleted"] * include_deleted + ["--at", until] * bool(until)
             try:
                 names = names or apps_restore.names_of_all(app, found)
                 apps_restore.restore(app, at, found, names, how, wait=wait, format=format)

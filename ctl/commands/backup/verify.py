@@ -36,20 +36,24 @@ def verify(
     """Check that the snapshots in an external S3 bucket can be restored. It needs no fabric.
 
     It downloads and authenticates all their data. It names the damaged files, and then exits with status 1. SNAPSHOT is
-    an ID or a name, or volume/NAME for all snapshots of that volume. Without it, every snapshot is checked.
+    an ID or a name, or volume/NAME for all snapshots of that volume. Without it, every snapshot is checked. An app is
+    checked with the snapshots of its restore points, and fails if the newest lacks one.
 
     \b
     cloudlessctl backup verify s3://backups --endpoint https://s3.example.com --credentials-file s3.env
     """
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
     with external.snapshots(app, at, include_deleted=include_deleted) as found, Progress(app) as line:
-        from cloudless.backups.repository import catalog
+        from cloudless.backups.repository import catalog, points
         from cloudless.backups.repository.verification import Verdict, Verifier
 
         def show(number: int, done_bytes: int, total_bytes: int) -> None:
             line.show(f"snapshot {number} of {len(wanted)}: {rough_bytes(done_bytes)} of {rough_bytes(total_bytes)}")
 
-        wanted = sorted(catalog.matching(found, snapshot) if snapshot else found, key=lambda each: each.directory)
+        named = catalog.matching(found, snapshot) if snapshot else found
+        parts = {(part.id, part.root) for each in named for part in each.parts}
+        wanted = [each for each in found if each in named or each.reference in parts] if snapshot else list(found)
+        wanted.sort(key=lambda each: each.directory)
         results: list[tuple[catalog.Stored, Verdict]] = []
         for repository, snapshots in itertools.groupby(wanted, key=lambda each: each.repository):
             verifier = Verifier(repository)
@@ -60,6 +64,17 @@ def verify(
                     app.note(f"note: snapshot {each.id} was deleted meanwhile")
                 else:
                     results.append((each, verdict))
+        is_exact = bool(snapshot) and "/" not in snapshot
+        newest = [each for each in catalog.latest_of_histories(named) if is_exact or not each.about.inactive]
+        verdicts = {(each.reference.id, each.reference.root): verdict for each, verdict in results}
+        for index, (each, verdict) in enumerate(results):
+            if each.about.kind == "app" and not verdict.problem:
+                bad = [part.volume for part in each.parts if verdicts.get((part.id, part.root), Verdict()).problem]
+                # The snapshots of an older copy expire before it does.
+                missing = points.lacking(found, each, is_exact=is_exact) if each in newest else []
+                problems = [f"the snapshot of volume {name} is damaged" for name in bad]
+                problems += [f"the bucket lacks its snapshot of volume {name}" for name in missing]
+                results[index] = each, Verdict("; ".join(problems))
     values = (external.data(each) | {"problem": why, "damagedFiles": list(files)} for each, (why, files) in results)
     rows = [
         (each.id, each.source or "-", each.about.name or "-", instant(each.about.taken_at_ms), verdict.problem or "ok")

@@ -65,7 +65,9 @@ class VolumeRestore:
                 f"nothing was changed: volume/{name} exists, and would lose all its contents",
                 "add --yes to confirm, or restore to another name with --as",
             )
-        external = self._external(size_bytes or (volume.spec.size_bytes if volume and not is_bound else 0))
+        if not size_bytes and volume is not None and not is_bound and volume.spec.size_bytes:
+            size_bytes = max(volume.spec.size_bytes, self.stored.about.volume_size_bytes)  # it may have been resized
+        external = self._external(size_bytes)
         try:
             self._import(external)
             if not is_bound:
@@ -90,7 +92,15 @@ class VolumeRestore:
             )
             raise
         self._forget()
-        return volume
+        return self._unpinned(volume, asked=self.wanted.spec.node if self.wanted else node)
+
+    def _unpinned(self, volume: Any, *, asked: str) -> Any:
+        """`_create` has named a node only to begin at once. A volume that keeps one would get no default standby."""
+        if asked or volume.spec.source.snapshot != self.record or not volume.spec.node or volume.spec.disk:
+            return volume
+        request = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec)
+        request.spec.node = ""
+        return rpc.PutVolume(self.app.client, request).volume
 
     def _is_replaced(self, volume: volume_pb2.PersistentVolume) -> bool:
         """Whether an interrupted run of this command began a restore in place that is still running."""

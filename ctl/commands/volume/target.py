@@ -41,6 +41,10 @@ def planned_node(app: App, workloads: Sequence[Any], volumes: Sequence[Any], key
         request.volumes.add(metadata=each.metadata, size_bytes=each.spec.size_bytes, node=each.spec.node)
     if not any(uses(each, key[1]) and each.spec.replicas for each in workloads):
         stand_in = request.workloads.add(metadata={"namespace": key[0], "name": "volume-import"}, spec={"replicas": 1})
+        for user in [each for each in workloads if uses(each, key[1])][:1]:  # a job, or a service that is scaled to 0
+            stand_in.spec.placement.CopyFrom(user.spec.placement)
+            for field in ("affinity", "anti_affinity", "spread"):  # these are about replicas, and not about data
+                stand_in.spec.placement.ClearField(field)
         stand_in.spec.volumes.add(name="data", persistent={"name": key[1]})
         stand_in.spec.containers.add(name="main", image="none", volume_mounts=[{"name": "data", "mount_path": "/data"}])
     answer = rpc.PlanWorkloads(app.client, request)

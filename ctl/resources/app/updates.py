@@ -49,7 +49,9 @@ def next_steps(update: pb.AppUpdate, name: str, namespace: str) -> Iterator[str]
         return
     if update.replica:
         yield f"to see why it failed: cloudlessctl logs {update.replica}{scope}"
-    if not all(each.restored for each in update.volumes):
+    if update.restores and not all(each.restored for each in update.volumes):
+        yield f"to try again: cloudlessctl app restore {name} {update.restores}{scope}"
+    elif not all(each.restored for each in update.volumes):
         yield f"to return to the old images and data: cloudlessctl app rollback {name} --restore-data{scope}"
     if update.phase == pb.APP_UPDATE_PHASE_SUCCEEDED:
         return

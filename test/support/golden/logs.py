@@ -94,6 +94,7 @@ from cloudless.testing.golden import public_buckets as golden_public_buckets
 from cloudless.testing.golden import recovery_key as golden_recovery_key
 from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
+from cloudless.testing.golden import restore_points as golden_restore_points
 from cloudless.testing.golden import schema_17 as golden_schema_17
 from cloudless.testing.golden import schema_18 as golden_schema_18
 from cloudless.testing.golden import schema_19 as golden_schema_19
@@ -216,6 +217,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "standbys": lambda: _encoded(golden_standbys.commands()),
     "thin_volumes": lambda: _encoded(golden_thin_volumes.commands()),
     "recovery_key": lambda: _encoded(golden_recovery_key.commands()),
+    "restore_points": lambda: _encoded(golden_restore_points.commands(_START_MS)),
     "snapshot_imports": lambda: _encoded(golden_snapshot_imports.commands()),
     "console_sessions": lambda: _encoded(golden_console_sessions.commands()),
     "last_lines": lambda: _encoded(golden_last_lines.commands()),

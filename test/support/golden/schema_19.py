@@ -85,3 +85,4 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, RecordAppGit("shop", "site", AppGitState(), AppGitState(effects=("it opens a port",)))  # refused
     routed = AppUpdateState((AppUpdate(1, watched_routes=("web",)),))
     yield admin, AdvanceAppUpdate("shop", "site", 10**6, routed)
+    yield admin, AdvanceAppUpdate("shop", "site", 10**6, AppUpdateState((AppUpdate(2, restores="5f" * 6),)))

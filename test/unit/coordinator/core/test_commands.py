@@ -43,7 +43,7 @@ def test_tags_are_permanent():
         "keep_volume_copy": 168, "set_default_protection": 70, "lease_volume_repository": 60,
         "put_second_factor": 214, "try_second_factor": 215, "delete_second_factor": 216,
         "set_second_factor_requirement": 217,
-        "set_host_audience": 192,
+        "set_host_audience": 192, "record_restore_points": 188,
         "set_acme_agreement": 193, "begin_volume_scrub": 229, "fail_volume_scrub": 230,
         "set_offsite_target": 61, "record_saved_apps": 62, "record_repository_password": 63,
         "amend_generation": 220, "stop_workloads": 250, "start_workloads": 251, "change_sleep": 233,

@@ -1,0 +1,95 @@
+"""Computes the status of a restore point, and chooses the one that a restore uses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+
+from cloudless.coordinator.apps.core import members
+from cloudless.coordinator.apps.updates import volumes
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.restore_points import is_whole, points_of, snapshot_of
+from cloudless.coordinator.volumes.core.snapshots import is_restorable, restored_at_ms
+from cloudless.core import references
+from cloudless.core.secret import SecretRecord
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.resources.app.model import App
+from cloudless.resources.app.restore_point import RestorePoint, RestorePointStatus, RestorePointVolume
+from cloudless.resources.volume.model import PersistentVolume, is_external
+from cloudless.resources.volumesnapshot.model import VolumeRepository
+
+
+def listed(state: State, app: App) -> list[RestorePoint]:
+    """Returns the app's points, oldest first, without those that are about to be removed."""
+    return [point for point in points_of(state, app) if is_whole(state, point)]
+
+
+def problem_of(state: State, point: RestorePoint) -> str:
+    for part in point.volumes:
+        snapshot = snapshot_of(state, point.metadata.namespace, part)
+        if snapshot is None or not is_restorable(state, snapshot):
+            return f"its snapshot {part.snapshot} is missing, damaged or has another password"
+    return ""
+
+
+def status_of(state: State, app: App, point: RestorePoint) -> RestorePointStatus:
+    namespace, problem = point.metadata.namespace, problem_of(state, point)
+    snapshots = [found for part in point.volumes if (found := snapshot_of(state, namespace, part))]
+    repositories = (state.table(VolumeRepository).get((namespace, each.status.repository)) for each in snapshots)
+    tested_at_ms = [restored_at_ms(state, each) for each in snapshots]
+    return RestorePointStatus(
+        problem,
+        offsite=not problem and point.copy is not None and all(each and each.destination for each in repositories),
+        tested_at_ms=max(tested_at_ms) if not problem and all(tested_at_ms) else 0,
+        uncovered=tuple(volumes.unprotected(state, app, (part.name for part in restored_parts(state, app, point)))),
+    )
+
+
+def restored_parts(state: State, app: App, point: RestorePoint) -> list[RestorePointVolume]:
+    """Returns the parts that a restore replaces. Directories, and volumes that the app only reads, stay as they are."""
+    own = {each.metadata.name for each in members.volumes_of(state, app.metadata)}
+    own |= {each.metadata.name for each in volumes.written_volumes(state, app)}
+    present = ((part, state.table(PersistentVolume).get((app.metadata.namespace, part.name))) for part in point.volumes)
+    return [part for part, volume in present if volume and part.name in own and not is_external(volume.spec)]
+
+
+def choose(state: State, app: App, *, point_id: str, at_ms: int) -> tuple[RestorePoint, list[str]]:
+    """Returns the point with this id, or else the newest intact one that is not later than `at_ms`, and warnings.
+    Raises NotFound (RestorePointNotFound) and FailedPrecondition (RestorePointDamaged)."""
+    name, points = app.metadata.name, listed(state, app)
+    remedy = f"see `cloudlessctl app restore-points {name}`"
+    if point_id:
+        found = [point for point in points if point.id == point_id]
+        missing = f"has no restore point {point_id[:80]}"
+    elif points:
+        found = [point for point in points if not at_ms or point.created_at_ms <= at_ms]
+        missing = f"has no restore point that old; its oldest is of {instant(points[0].created_at_ms)}"
+    else:
+        found, missing = [], "has no restore point, because none of its volumes has a snapshot"
+        remedy = "`cloudlessctl backup status` says why, and `app rollback` returns to an earlier revision"
+    if not found:
+        raise NotFound(f"app {name} {missing}", reason="RestorePointNotFound", remedy=remedy)
+    skipped: list[str] = []
+    for point in reversed(found):
+        if not (problem := problem_of(state, point)):
+            return point, [f"a newer point is skipped: {each}" for each in skipped[:1]]
+        skipped.append(f"restore point {point.id} cannot be restored in full: {problem}")
+    remedy += ", or restore the intact files with `backup restore-volume`"
+    raise FailedPrecondition(skipped[0], reason="RestorePointDamaged", remedy=remedy)
+
+
+def newer_secrets(state: State, app: App, point: RestorePoint) -> Iterator[str]:
+    """Yields a warning for each secret of the app's workloads that has changed since the point. `state` must be from
+    after the rollback, whose own secrets are those of the point."""
+    names = {name for each in members.workloads_of(state, app.metadata) for name in references.secret_names(each.spec)}
+    stated = {each.name for each in app.current.members if each.kind == "Secret" and not each.stored}
+    is_rolled_back = app.current.returns_to == point.app_revision.number
+    for name in sorted(names - stated if is_rolled_back else names):
+        record = state.table(SecretRecord).get((app.metadata.namespace, name))
+        if record is not None and record.secret.updated_at_ms > point.created_at_ms:
+            earlier = f"; `backup restore-files` gets the earlier one from {point.id}" if point.copy else ""
+            yield f"secret/{name} has changed since the point, and keeps its present value{earlier}"
+
+
+def instant(ms: int) -> str:
+    return f"{datetime.fromtimestamp(ms / 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -1,0 +1,151 @@
+"""Decides which snapshots the next restore point of an app has, and which points expire."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+from typing import Final
+
+from cloudless.backups.repository.about import ID_CHARS
+from cloudless.coordinator.apps.core import history, members
+from cloudless.coordinator.apps.restore_points.state import RecordRestorePoints
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.volumes.core.restore_points import (
+    POINTS,
+    SCHEMA,
+    AppKey,
+    by_app,
+    has_data,
+    is_whole,
+    points_of,
+    snapshot_of,
+)
+from cloudless.coordinator.volumes.core.snapshots import (
+    history_of,
+    is_restorable,
+    latest_snapshot,
+    own_snapshots,
+    snapshots_of,
+)
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.resources.app.model import REVISIONS_MAX, App
+from cloudless.resources.app.restore_point import RestorePoint, RestorePointCopy, RestorePointVolume
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
+
+POINTS_MAX: Final = 300  # of an app
+_ROUND_MS: Final = 60_000  # snapshots that were asked for within this time belong in one point
+_UNFINISHED: Final = (SnapshotPhase.PENDING, SnapshotPhase.CAPTURING)
+
+
+@dataclass
+class Copies:
+    """What one pass has done and found at the off-site target."""
+
+    written: dict[AppKey, RestorePointCopy] = field(default_factory=dict)
+    lost: set[Key] = field(default_factory=set)  # the points whose copy is gone
+    undeleted: set[Key] = field(default_factory=set)  # the expired points whose copy is still there
+
+
+def entries(state: State, copies: Copies, *, now_ms: int) -> Iterator[RecordRestorePoints]:
+    """Yields an entry for each app whose points change."""
+    left = dict(by_app(state.table(RestorePoint)))
+    for (namespace, name), app in sorted(state.table(App).items()):
+        points = left.pop(key := (namespace, name, app.created_at_ms), ())
+        removed = [point.metadata for point in expired(state, points) if POINTS.key(point) not in copies.undeleted]
+        lost = (point for point in points if POINTS.key(point) in copies.lost and point.metadata not in removed)
+        stored = [replace(point, copy=None) for point in lost]
+        if app.history and (new := _next_point(state, app, copies.written.get(key), now_ms=now_ms)):
+            stored.append(new)
+        if stored or removed:
+            yield RecordRestorePoints(tuple(stored), tuple(removed))
+    for points in left.values():  # their copies stay, because a deleted app is restored from them
+        yield RecordRestorePoints(removed=tuple(point.metadata for point in points))
+
+
+def volumes_of(state: State, app: App) -> list[PersistentVolume]:
+    """Returns the volumes with data that the app owns or mounts, in the order of their names."""
+    found = {volume.metadata.name: volume for volume in members.volumes_of(state, app.metadata)}
+    for record in members.workloads_of(state, app.metadata):
+        for name in (each.persistent.name for each in record.spec.volumes if each.persistent):
+            if (volume := state.table(PersistentVolume).get((app.metadata.namespace, name))) is not None:
+                found[name] = volume
+    return [volume for _, volume in sorted(found.items()) if has_data(volume)]
+
+
+def snapshots_for(state: State, app: App) -> dict[str, VolumeSnapshot]:
+    """Returns the snapshots that a point of the app would have now, by the name of their volume."""
+    if schema_of_all(state) < SCHEMA or not len(state.table(VolumeSnapshot)):
+        return {}
+    volumes = volumes_of(state, app)
+    newest = {volume.metadata.name: found for volume in volumes if (found := _newest(state, volume))}
+    # An update's own snapshots are temporary, or hold the state that it is taking back.
+    if (app.update is not None and app.update.running is not None) or _is_within_round(state, volumes, newest):
+        last = points_of(state, app)[-1:]
+        parts = (part for point in last for part in point.volumes)
+        held = {part.name: snapshot_of(state, app.metadata.namespace, part) for part in parts}
+        intact = {name: each for name, each in held.items() if name in newest and each and is_restorable(state, each)}
+        return intact if len(intact) == len(held) else newest
+    return newest
+
+
+def _newest(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
+    """Returns the newest intact snapshot that the volume's present contents descend from."""
+    latest = latest_snapshot(state, volume)
+    if latest is not None and latest.spec.volume == volume.metadata.name and is_restorable(state, latest):
+        return latest
+    own = (each for each in reversed(own_snapshots(state, volume)) if each.status.history == history_of(volume))
+    return next((each for each in own if is_restorable(state, each)), None)
+
+
+def _is_within_round(state: State, volumes: Sequence[PersistentVolume], newest: dict[str, VolumeSnapshot]) -> bool:
+    """Returns whether a snapshot is still being taken that was asked for together with the newest finished one."""
+    asked_at_ms = max((each.created_at_ms for each in newest.values()), default=0)
+    return any(
+        snapshot.status.phase in _UNFINISHED and abs(snapshot.created_at_ms - asked_at_ms) < _ROUND_MS
+        for volume in volumes
+        if volume.metadata.name not in newest or newest[volume.metadata.name].created_at_ms != asked_at_ms
+        for snapshot in snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
+    )
+
+
+def _next_point(state: State, app: App, copy: RestorePointCopy | None, *, now_ms: int) -> RestorePoint | None:
+    """Returns a point if the app has snapshots, and they, its revision or its `copy` are new."""
+    parts = tuple(
+        RestorePointVolume(name, each.metadata.name, each.status.id, each.status.started_at_ms, each.status.size_bytes)
+        for name, each in snapshots_for(state, app).items()
+    )
+    last = next(reversed(points_of(state, app)), RestorePoint())
+    if not parts or (copy is None and (last.volumes, last.app_revision.number) == (parts, app.current.number)):
+        return None
+    created_at_ms = max(now_ms, last.created_at_ms + 1)  # their order must survive a clock that goes back
+    namespace, name = app.metadata.namespace, app.metadata.name
+    digest = copy.root if copy else hashlib.sha256(f"{namespace}/{name}/{created_at_ms}".encode()).hexdigest()
+    needed = tuple(member for member in app.current.members if member.stored)
+    return RestorePoint(
+        Metadata(f"{name}.{digest[:ID_CHARS]}", namespace),
+        id=digest[:ID_CHARS],
+        app=name,
+        app_created_at_ms=app.created_at_ms,
+        created_at_ms=created_at_ms,
+        app_revision=replace(history.unjudged(app.current), members=needed),
+        volumes=parts,
+        copy=copy,
+    )
+
+
+def expired(state: State, points: Sequence[RestorePoint]) -> Iterator[RestorePoint]:
+    """Yields those of one app's points that have lost a snapshot, or that add too little. They are oldest first.
+
+    Of many points with the same snapshots, the first and the last stay, apart from the app's latest points."""
+    whole = [point for point in points if is_whole(state, point)]
+    runs = [list(run) for _, run in groupby(whole, key=lambda point: point.volumes)]
+    kept = {point.id for run in runs for point in (run[0], run[-1])} | {each.id for each in whole[-REVISIONS_MAX:]}
+    if len(kept) > POINTS_MAX:
+        kept = {run[0].id for run in runs[-POINTS_MAX + 1 :]} | {whole[-1].id}
+    return (point for point in points if point.id not in kept)
