@@ -174,6 +174,15 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     expect(page.get_by_role("row").filter(has_text="before-restore")).to_contain_text("Ready")
     fabric.wait_for(lambda: in_db("cat /data/note") == "first", what="the restored file")
 
+    in_db("echo third | tee /data/note")
+    points = json.loads(fabric.ctl("app", "restore-points", "notes", "-o", "json").stdout)["items"]
+    good = next(each["id"] for each in points if each["volumes"][0]["snapshot"] == "notes-good")
+    choose = button(page, f"Restore point {good}").click
+    from_home(page, app, tab("Restore points"), choose, button(dialog, "Restore").click)
+    fabric.wait_for(lambda: in_db("cat /data/note") == "first", what="the file of the restore point")
+    expect(page.get_by_text(f"restored point {good}")).to_be_visible(timeout=120_000)
+    assert not axe_violations(page)
+
     page.set_viewport_size({"width": 390, "height": 844})
     assert not overflows(page)
     button(page, "Stop").click()

@@ -37,7 +37,7 @@ EXPECTED = {
         ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
         GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
         GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots ListProblems ListExposures
-        GetApp ListApps WatchApps
+        GetApp ListApps WatchApps ListRestorePoints
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetSnapshotSchedule ListSnapshotSchedules WatchSnapshotSchedules GetBackupStatus ListUnmanagedData
         GetProxyConfig ListProxyConfigs WatchProxyConfigs
@@ -61,7 +61,7 @@ EXPECTED = {
         PutApp DeleteApp ApplyApp RollbackApp GetAppContent PullAppImages ReadLogs PutDomain DeleteDomain CheckDomain
         PutProxyConfig DeleteProxyConfig
         SyncApp ApproveAppCommit
-        UpdateApp UndoAppUpdate CancelAppUpdate
+        RestoreApp UpdateApp UndoAppUpdate CancelAppUpdate
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey RequestBucketSnapshot GetStepLogs
         Infer StopWorkloads StartWorkloads GetLastLines
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables

@@ -8,6 +8,7 @@ import { AppActions } from "./actions";
 import { useDraft } from "./drafts";
 import { serviceOf, useWorkloads } from "./members";
 import { AppOverview } from "./overview";
+import { AppRestorePoints } from "./restore-points";
 import { AppRevisions } from "./revisions";
 import { AppShell } from "./shell";
 import { AppSource } from "./source";
@@ -36,6 +37,7 @@ function AppView({ app }: { app: App }) {
         useCan("Exec", namespace) && { label: "Shell", content: <AppShell app={app} /> },
         { label: "Usage", content: <UsageCharts of={{ app: name, namespace }} /> },
         { label: "Volumes", content: <AppVolumes app={app} /> },
+        { id: "restore-points", label: "Restore points", content: <AppRestorePoints app={app} /> },
         { label: "Revisions", content: <AppRevisions app={app} /> },
       ]}
     />

@@ -123,8 +123,12 @@ function Facts({ app }: { app: App }) {
           protection && ["Data", <StatusBadge key="data" status={protection} />],
           update && ["Images", <StatusBadge key="update" status={update} />],
           latest && [
-            "Latest update",
-            [enumLabel(latest.phase, "APP_UPDATE_PHASE_"), latest.cause || latest.message].filter(Boolean).join(": "),
+            latest.restores ? "Latest restore" : "Latest update",
+            latest.restores
+              ? latest.message
+              : [enumLabel(latest.phase, "APP_UPDATE_PHASE_"), latest.cause || latest.message]
+                  .filter(Boolean)
+                  .join(": "),
           ],
           current && ["Source", `${current.sourceType}, from ${source}`],
           current && [
