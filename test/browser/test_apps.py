@@ -175,8 +175,12 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     fabric.wait_for(lambda: in_db("cat /data/note") == "first", what="the restored file")
 
     in_db("echo third | tee /data/note")
-    points = json.loads(fabric.ctl("app", "restore-points", "notes", "-o", "json").stdout)["items"]
-    good = next(each["id"] for each in points if each["volumes"][0]["snapshot"] == "notes-good")
+
+    def good_points() -> list[str]:
+        points = json.loads(fabric.ctl("app", "restore-points", "notes", "-o", "json").stdout)["items"]
+        return [each["id"] for each in points if each["volumes"][0]["snapshot"] == "notes-good"]
+
+    good = fabric.wait_for(good_points, what="a restore point")[-1]
     choose = button(page, f"Restore point {good}").click
     from_home(page, app, tab("Restore points"), choose, button(dialog, "Restore").click)
     fabric.wait_for(lambda: in_db("cat /data/note") == "first", what="the file of the restore point")

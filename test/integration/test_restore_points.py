@@ -1,0 +1,76 @@
+"""A restore point in a real S3 server brings an app back as it was: its data, its size, its protection and its rules."""
+
+from __future__ import annotations
+
+import json
+import time
+from pathlib import Path
+
+import pytest
+
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
+from cloudless.ctl.output.times import instant
+from cloudless.testing.fixtures import registry as images
+from cloudless.testing.fixtures.seaweedfs import external_s3
+from cloudless.testing.storage import shop
+
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("restore-points"), pytest.mark.timeout(900)]
+
+BY_HAND = """
+{apiVersion: cloudless.dev/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {selector: {}, ingress: {allow: []}}}
+---
+{apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: outside}, spec: {size: 32Mi}}
+"""
+
+
+def test_an_app_returns_from_before_the_damage_with_its_size_protection_and_rules(tmp_path: Path) -> None:
+    with (
+        images.running(images.DebianRegistry(tmp_path / "registry")) as registry,
+        external_s3(tmp_path / "s3") as s3,
+        shop.new_fabric(shop.node_plans(registry, ["n1"]), tag="clpnt") as fabric,
+    ):
+        s3.create_bucket("backups")
+        volumes = {"sized": {"x-cloudless": {"size": "16Mi"}}, "outside": {"external": True}}
+        file = shop.write_project(tmp_path / "shop", shop.push(registry, "1"), **volumes) / "compose.yaml"
+
+        def points() -> list[dict]:
+            return json.loads(fabric.ctl("app", "restore-points", "shop", "-o", "json").stdout)["items"]
+
+        def write(text: str) -> None:
+            shop.inside(fabric, f"echo {text} > /data/rows && sync")
+            fabric.ctl("volume", "snapshot", "shop-data", "--name", text)
+            fabric.ctl("backup", "target", "--wait")
+
+        def copied(kind: str, name: str) -> dict:
+            return json.loads(fabric.ctl("-n", "copy", "get", kind, name, "-o", "json").stdout)["items"][0]["spec"]
+
+        fabric.ctl("apply", "-f", "-", stdin=BY_HAND)
+        fabric.ctl("compose", "-f", str(file), "up", "-d", "--wait")
+        fabric.ctl("volume", "resize", "shop-sized", "48Mi")
+        fabric.ctl("compose", "-f", str(file), "up", "-d", "--wait")
+        (edited,) = fabric.get("workload", "shop-db")
+        edited["spec"]["placement"] = {"nodeSelector": {GATEWAY_LABEL: "true"}}
+        fabric.ctl("apply", "-f", "-", "--wait", stdin=json.dumps(edited))
+        fabric.ctl("backup", "target", "s3://backups", *s3.flags)
+        fabric.ctl("backup", "schedule", "@daily", "--keep", "30")
+        fabric.ctl("backup", "target", "--wait")
+        write("good")
+        good = points()[-1]
+        assert good["status"]["offsite"]
+        at_ms = (int(good["createdAtMs"]) // 1000 + 1) * 1000  # --at is given in whole seconds
+        fabric.wait_for(lambda: time.time() * 1000 > at_ms, what="the next second")
+        write("ruined")
+
+        said = fabric.ctl(
+            "-n", "copy", "backup", "restore-data", "s3://backups", "app/shop", "--at", instant(at_ms), *s3.flags
+        )
+        assert (f"from copy {good['id']}" in said.stdout, "protection: " in said.stderr) == (True, True)
+        assert shop.inside(fabric, "cat /data/rows", namespace="copy") == "good\n"
+        assert int(shop.inside(fabric, "df -k /sized | tail -1", namespace="copy").split()[1]) > 32 * 1024
+        assert "node" not in copied("volume", "outside")  # a pinned volume would get no default standby
+        assert copied("snapshotschedule", "shop") == {"app": "shop", "snapshots": {"schedule": "@daily", "keep": 30}}
+        assert "ingress" in copied("networkpolicy", "closed")
+        assert copied("workload", "shop-db")["placement"]["nodeSelector"] == edited["spec"]["placement"]["nodeSelector"]
+
+        fabric.ctl("app", "restore", "shop", good["id"], "--yes")
+        assert shop.inside(fabric, "cat /data/rows") == "good\n"
