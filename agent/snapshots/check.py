@@ -1,6 +1,7 @@
-"""Scrubs the snapshots of a repository, and mends them from the volume.
+"""Tests the restore of a snapshot, scrubs the other chunks of its repository, and mends them from the volume.
 
-Every chunk is compared with the hash that its capture recorded. A large repository is read in parts, one per check.
+The snapshot is restored into scratch space (`scratch`), and every other chunk is compared with the hash that its
+capture recorded. A large repository is read in parts, one per check.
 A chunk that is missing or altered is written again if the volume still has its bytes. Encryption is deterministic, so
 the pack is then as it was, and every snapshot that uses it is whole.
 
@@ -20,7 +21,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.snapshots import checksums, damage, inspection, notes
+from cloudless.agent.snapshots import checksums, damage, inspection, notes, scratch
 from cloudless.agent.snapshots.checksums import Checksums
 from cloudless.agent.snapshots.file_cache import CACHE_FILE, FileCache
 from cloudless.agent.snapshots.inspection import Disk
@@ -50,8 +51,9 @@ def check(
     rest: Callable[[], None] = lambda: None,
 ) -> None:
     """`top` and `work` as for `capture`. `part`: which of how many. Sets `progress.size_bytes` to the bytes read,
-    `files` to the number of files that it compared with the volume, `repaired`, and the `damaged_snapshots` among
-    the older ones. Blocks. Raises Corrupt if `snapshot` stays damaged, other CloudlessErrors, and OSError."""
+    `restored_percent`, `files` to the number of files that it compared with the volume, `repaired`, and the
+    `damaged_snapshots` among the older ones. Blocks.
+    Raises Corrupt if `snapshot` stays damaged, other CloudlessErrors, and OSError."""
     progress.begin("reading the file lists")
     root = repository.root(snapshot)
     entries = repository.entries(root)
@@ -73,26 +75,52 @@ def check(
     sample = set(rng.sample(candidates, min(len(candidates), SAMPLE_CHUNKS)))
     cache, compared, mended = FileCache(work / CACHE_FILE, repository.chunk_id(b"")), set(), 0
     lost: dict[Location, Corrupt] = {}
+    verified: set[Location] = set()
     with contextlib.closing(Tree(top)) as tree, checksums.opened(work) as known:
+
+        def on_chunk(where: Location, chunk_id: str, data: bytes) -> None:
+            if where not in verified:
+                if where in sample and _compare(tree, cache, known, *uses[chunk_id], data):
+                    compared.add(uses[chunk_id][0].path)
+                verified.add(where)
+                progress.done_bytes += len(data)
+
+        def test_restore() -> None:
+            progress.restored_percent = scratch.test(
+                repository,
+                work,
+                snapshot,
+                entries,
+                {latest[where][0] for where in candidates},
+                rng=rng,
+                on_piece=lambda piece, data: on_chunk(root.locations[piece.id], piece.id, data),
+                rest=rest,
+            )
+
+        with contextlib.suppress(CloudlessError):  # the scrub must still run, and may mend the cause
+            test_restore()
         for pack, wanted in sorted(by_pack.items()):
-            places = {one: where for where, (one, _) in wanted.items()}
+            places = {one: where for where, (one, _) in wanted.items() if where not in verified}
             bad: dict[Location, Corrupt] = {}
-            for chunk_id, data in repository.salvage(dict(wanted.values()), places):
-                progress.done_bytes += wanted[places[chunk_id]][1]
+            for chunk_id, data in repository.salvage(dict(wanted[where] for where in places.values()), places):
                 if isinstance(data, Corrupt):
                     bad[places[chunk_id]] = data
-                elif places[chunk_id] in sample and _compare(tree, cache, known, *uses[chunk_id], data):
-                    compared.add(uses[chunk_id][0].path)
+                    progress.done_bytes += wanted[places[chunk_id]][1]
+                else:
+                    on_chunk(places[chunk_id], chunk_id, data)
             if bad or present.get(PACKS + pack) != packs.get(pack):
                 found = {where: _read(tree, *uses[wanted[where][0]]) for where in bad if wanted[where][0] in uses}
                 written = _mend(repository, pack, packs.get(pack, 0), found, wanted)
                 mended += len(written)
                 lost |= {where: error for where, error in bad.items() if where not in written}
-            rest()
-    progress.size_bytes, progress.files = progress.done_bytes, len(compared)
-    if errors := [error for where, error in lost.items() if where in latest]:
-        raise errors[0]
-    _describe(repository, older, set(lost), unlisted, mended, progress)
+            if places:
+                rest()
+        progress.size_bytes, progress.files = progress.done_bytes, len(compared)
+        if errors := [error for where, error in lost.items() if where in latest]:
+            raise errors[0]
+        _describe(repository, older, set(lost), unlisted, mended, progress)
+        if not progress.restored_percent:
+            test_restore()
 
 
 def _chunks_of(

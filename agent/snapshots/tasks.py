@@ -17,7 +17,7 @@ import structlog
 from cloudless.agent import metrics, parts
 from cloudless.agent.core.model import ReplicaState
 from cloudless.agent.runtime_api import Runtime
-from cloudless.agent.snapshots import damage, freezer, hook, launcher
+from cloudless.agent.snapshots import damage, freezer, hook, launcher, scratch_space
 from cloudless.agent.snapshots.sync.rounds import Rounds
 from cloudless.agent.snapshots.sync.state import is_unapplied
 from cloudless.agent.volumes import images
@@ -82,6 +82,7 @@ class VolumeTasks:
     async def run(self) -> None:
         """Runs until cancelled."""
         await asyncio.to_thread(self._thaw_all)
+        await asyncio.to_thread(self._remove_scratch)
         running: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
@@ -99,6 +100,11 @@ class VolumeTasks:
                 if freezer.thaw(mount):
                     log.warning("volume.thawed", uid=mount.parent.name)
 
+    def _remove_scratch(self) -> None:
+        for parent in (self.store.root, self.store.external.directory("")):
+            for left in parent.glob(f"*/{scratch_space.DIRECTORY}"):
+                scratch_space.remove(left.parent)
+
     async def _serve(self, task: VolumeTask) -> None:
         progress, kind = Progress(), task.kind
         log.info("volume_task.started", task=task.id, kind=kind, uid=task.volume_uid)
@@ -106,6 +112,10 @@ class VolumeTasks:
         try:
             if task.scrub is not None and not task.repository:
                 await self._scrub(task, task.scrub, progress)
+            elif task.check is not None:
+                owner = self.store.external if self.store.external.has(task.volume_uid) else self.store
+                async with self._turn(task, progress), scratch_space.reserved(owner.directory(task.volume_uid)):
+                    await self._work(task, progress)
             else:
                 async with self._turn(task, progress):
                     await self._work(task, progress)

@@ -373,6 +373,7 @@ PutWorkflow: Unary[workflow_pb2.PutWorkflowRequest, workflow_pb2.PutWorkflowResp
 ReachConsole: Streaming[site_pb2.ReachConsoleRequest, site_pb2.ReachConsoleResponse] = Streaming("site_pb2", "Site", "ReachConsole")
 ReachReplica: Streaming[session_pb2.ReachReplicaRequest, session_pb2.ReachReplicaResponse] = Streaming("session_pb2", "Session", "ReachReplica")
 ReachVolumeCopy: Streaming[session_pb2.ReachVolumeCopyRequest, session_pb2.ReachVolumeCopyResponse] = Streaming("session_pb2", "Session", "ReachVolumeCopy")
+ReadBackOffsiteTarget: Unary[offsite_pb2.ReadBackOffsiteTargetRequest, offsite_pb2.ReadBackOffsiteTargetResponse] = Unary("offsite_pb2", "Offsite", "ReadBackOffsiteTarget", write=True)
 ReadLogs: Streaming[replica_log_pb2.ReadLogsRequest, replica_log_pb2.ReadLogsResponse] = Streaming("replica_log_pb2", "Log", "ReadLogs")
 ReadRelease: Unary[session_pb2.ReadReleaseRequest, session_pb2.ReadReleaseResponse] = Unary("session_pb2", "Session", "ReadRelease")
 ReadSnapshotPath: Streaming[snapshot_files_pb2.ReadSnapshotPathRequest, snapshot_files_pb2.ReadSnapshotPathResponse] = Streaming("snapshot_files_pb2", "SnapshotFile", "ReadSnapshotPath")

@@ -46,6 +46,13 @@ def machines_by_node(views: Iterable[Any] | None) -> dict[str, str]:
 
 def gap_of(volume: Any, machines: Mapping[str, str]) -> Gap | None:
     """None if the volume has a copy on another machine, or is getting one. `machines` is empty if they are unknown."""
+    own = machines.get(volume.status.node_id)
+    keepers = [each for each in volume.status.keepers if own is None or machines.get(each.node_id) != own]
+    if any(each.snapshot_id for each in keepers):
+        return None
+    if keepers and not volume.status.standby.node_id:
+        step = f"keep {keepers[0].node_id} online, on an unmetered link and with free disk space, until it has one"
+        return Gap("no other machine has a whole snapshot yet", step)
     return _without_copy(volume, alone=len(machines) == 1) or _on_one_machine(volume, machines)
 
 

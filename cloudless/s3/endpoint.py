@@ -200,9 +200,13 @@ class S3Directory:
 
     def times(self, prefix: str = "") -> dict[str, int]:
         """When each object whose name starts with `prefix` was written, in ms, by name; 0: unknown."""
+        return {name: written_at_ms for name, (_, written_at_ms) in self.stamps(prefix).items()}
+
+    def stamps(self, prefix: str = "") -> dict[str, tuple[int, int]]:
+        """Returns the results of `sizes` and `times` from one listing."""
         with self._translated("list"):
             return {
-                name: int(one["LastModified"].timestamp() * 1000) if "LastModified" in one else 0
+                name: (one["Size"], int(one["LastModified"].timestamp() * 1000) if "LastModified" in one else 0)
                 for name, one in self._listed(prefix)
             }
 

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.apps.git.controller import GitController
     from cloudless.coordinator.apps.git.returning import return_from
+    from cloudless.coordinator.apps.offsite.read_back import ReadBackLoop
     from cloudless.coordinator.apps.offsite.saving import AppSaving
     from cloudless.coordinator.apps.updates.controller import UpdateLoop
     from cloudless.coordinator.apps.updates.images import NodeImages
@@ -38,6 +39,7 @@ def _loops(backend: Backend) -> list[Loop]:
     return [
         GitController(store),
         AppSaving(backend),
+        ReadBackLoop(backend),
         UpdateLoop(store, NodeImages(backend), backend.hub.return_grace_ms, rng=rng),
         TrialLoop(store, partial(return_from, backend), backend.hub.return_grace_ms, rng=rng),
         PreparationLoop(store, partial(ask_nodes, backend), rng=rng),

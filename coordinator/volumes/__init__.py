@@ -24,9 +24,10 @@ if TYPE_CHECKING:
 
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.volumes.snapshots.controller import volume_loop
+    from cloudless.coordinator.volumes.snapshots.keeper_loop import KeeperWatch
     from cloudless.coordinator.volumes.snapshots.password_loop import PasswordWatch
 
-    return [volume_loop(backend.store, rng=random.Random()), PasswordWatch(backend)]  # noqa: S311
+    return [volume_loop(backend.store, rng=random.Random()), PasswordWatch(backend), KeeperWatch(backend.store)]  # noqa: S311
 
 
 SUBSYSTEM: Final = Subsystem(

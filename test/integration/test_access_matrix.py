@@ -80,6 +80,7 @@ EXPECTED = {
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
         PutHostGrant DeleteHostGrant PutQuota DeleteQuota ResumeCollection SetLogArchive
+        ReadBackOffsiteTarget
         DeleteOffsiteTarget UploadRelease DownloadRelease PlanUpgrade StartUpgrade CancelUpgrade CreateToken
         PutNotificationChannel DeleteNotificationChannel TestNotificationChannel PutDefaultProtection
         PutAcme DeleteAcme

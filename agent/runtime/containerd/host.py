@@ -131,6 +131,7 @@ def features(
         _unless(thin.FEATURE, filesystems.why_no_pool(), "in a shared XFS pool"),
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
         _unless(volume_tasks.CHECK_FEATURE, no_volumes or _why_no_snapshots(), "of a sample"),
+        _unless(volume_tasks.LOCAL_FEATURE, no_volumes or _why_no_snapshots(), "on this node alone"),
         _unless(volume_tasks.FILES_FEATURE, no_volumes or _why_no_snapshots(), "listed and copied by path"),
         _unless(SCRUB_FEATURE, no_volumes or _why_no_snapshots(), "against the checksums of their blocks"),
         *(

@@ -36,6 +36,7 @@ class WriteTarget:
 
     cipher: ChunkCipher
     replication_factor: int
+    is_local: bool = False  # only this node gets the chunks, and repair copies them to the nodes that may have them
 
 
 class BlobWriter:
@@ -76,7 +77,7 @@ class BlobWriter:
             holders = [node_id for node_id in extent.holders if (node_id, extent.chunk) in confirmed]
             if len(holders) < write_quorum(target.replication_factor, self._view.holders.values()):
                 chunk = await self._reader.fetch(extent)
-                holders = await self._replicate(target.replication_factor, extent.chunk, chunk, blob.ticket, slow)
+                holders = await self._place(target, extent.chunk, chunk, blob.ticket, slow)
             extent.holders[:] = holders
             del extent.shards[:]
         return blob
@@ -108,17 +109,21 @@ class BlobWriter:
         for extent in blob.extents:
             if chunk := extent.inline:
                 extent.chunk, extent.stored_size, extent.inline = name_of(chunk), len(chunk), b""
-                extent.holders[:] = await self._replicate(
-                    target.replication_factor, extent.chunk, chunk, blob.ticket, set()
-                )
+                extent.holders[:] = await self._place(target, extent.chunk, chunk, blob.ticket, set())
         return blob
 
     async def _store(self, target: WriteTarget, offset: int, data: bytes, ticket: int, slow: set[str]) -> Extent:
         size = len(data)
         name, chunk = await compute(size, _encrypt, target.cipher, data)
         del data  # the holders may take long
-        holders = await self._replicate(target.replication_factor, name, chunk, ticket, slow)
+        holders = await self._place(target, name, chunk, ticket, slow)
         return Extent(offset=offset, size=size, chunk=name, stored_size=len(chunk), holders=holders)
+
+    async def _place(self, target: WriteTarget, name: bytes, chunk: bytes, ticket: int, slow: set[str]) -> list[str]:
+        if not target.is_local:
+            return await self._replicate(target.replication_factor, name, chunk, ticket, slow)
+        await self._holders.put(self._view.node_id, name, chunk, ticket)
+        return [self._view.node_id]
 
     async def _replicate(
         self, replication_factor: int, name: bytes, chunk: bytes, ticket: int, slow: set[str]

@@ -17,7 +17,7 @@ from cloudless.agent.storage.s3.errors import S3Error, translate
 from cloudless.api.v1 import s3_gateway_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import Bucket, CorsRule
 from cloudless.backups.repository.cipher import ChunkCipher
-from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
+from cloudless.core.storage.bucket_access import UNSIGNED_KEYS, is_internal
 from cloudless.core.token_bucket import TokenBucket
 from cloudless.errors import CloudlessError
 from cloudless.resources.bucket.public import not_public
@@ -125,7 +125,8 @@ class AccessCache:
         access = pb.BucketAccess(access_key_id=key_id, bucket=name)
         response = await self._coordinators.call("S3GatewayService/OpenBucket", pb.OpenBucketRequest(access=access))
         access.bucket_uid = response.bucket.uid
-        target = WriteTarget(ChunkCipher(response.data_key), response.bucket.spec.replication_factor)
+        factor = response.bucket.spec.replication_factor
+        target = WriteTarget(ChunkCipher(response.data_key), factor, is_local=factor == 1 and is_internal(name))
         opened = OpenBucket(response.bucket, access, target)
         self._buckets.put((key_id, name), opened)
         return opened

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/backup_status.proto\x12\x10\x63loudless.api.v1\"C\n\x16GetBackupStatusRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\"\xde\x01\n\x17GetBackupStatusResponse\x12-\n\x04\x64\x61ta\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.ProtectedData\x12\x14\n\x0comitted_data\x18\x02 \x01(\x05\x12/\n\x08machines\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.MachineLoss\x12\x18\n\x10omitted_machines\x18\x04 \x01(\x05\x12\x33\n\x0c\x61ll_machines\x18\x05 \x01(\x0b\x32\x1d.cloudless.api.v1.MachineLoss\"\xf1\x01\n\rProtectedData\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x12\n\nprotection\x18\x04 \x01(\t\x12\x10\n\x08location\x18\x05 \x01(\t\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12*\n\x06\x63opies\x18\x07 \x03(\x0b\x32\x1a.cloudless.api.v1.DataCopy\x12\x10\n\x08schedule\x18\x08 \x01(\t\x12\x15\n\rchecked_at_ms\x18\t \x01(\x03\x12\x0f\n\x07warning\x18\n \x01(\t\x12\x11\n\tnext_step\x18\x0b \x01(\t\"P\n\x08\x44\x61taCopy\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05place\x18\x02 \x01(\t\x12\x15\n\rcurrent_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08\x65xternal\x18\x04 \x01(\x08\"_\n\x0bMachineLoss\x12\x0c\n\x04name\x18\x01 \x01(\t\x12*\n\x06losses\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.DataLoss\x12\x16\n\x0eomitted_losses\x18\x03 \x01(\x05\"`\n\x08\x44\x61taLoss\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\x12\x13\n\x0b\x64\x65scription\x18\x05 \x01(\t2}\n\x13\x42\x61\x63kupStatusService\x12\x66\n\x0fGetBackupStatus\x12(.cloudless.api.v1.GetBackupStatusRequest\x1a).cloudless.api.v1.GetBackupStatusResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/backup_status.proto\x12\x10\x63loudless.api.v1\"C\n\x16GetBackupStatusRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\"\xde\x01\n\x17GetBackupStatusResponse\x12-\n\x04\x64\x61ta\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.ProtectedData\x12\x14\n\x0comitted_data\x18\x02 \x01(\x05\x12/\n\x08machines\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.MachineLoss\x12\x18\n\x10omitted_machines\x18\x04 \x01(\x05\x12\x33\n\x0c\x61ll_machines\x18\x05 \x01(\x0b\x32\x1d.cloudless.api.v1.MachineLoss\"\x8a\x02\n\rProtectedData\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x12\n\nprotection\x18\x04 \x01(\t\x12\x10\n\x08location\x18\x05 \x01(\t\x12\x12\n\nsize_bytes\x18\x06 \x01(\x03\x12*\n\x06\x63opies\x18\x07 \x03(\x0b\x32\x1a.cloudless.api.v1.DataCopy\x12\x10\n\x08schedule\x18\x08 \x01(\t\x12\x15\n\rchecked_at_ms\x18\t \x01(\x03\x12\x0f\n\x07warning\x18\n \x01(\t\x12\x11\n\tnext_step\x18\x0b \x01(\t\x12\x17\n\x0f\x63hecked_percent\x18\x0c \x01(\x05\"n\n\x08\x44\x61taCopy\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05place\x18\x02 \x01(\t\x12\x15\n\rcurrent_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08\x65xternal\x18\x04 \x01(\x08\x12\x1c\n\x14unreachable_since_ms\x18\x05 \x01(\x03\"_\n\x0bMachineLoss\x12\x0c\n\x04name\x18\x01 \x01(\t\x12*\n\x06losses\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.DataLoss\x12\x16\n\x0eomitted_losses\x18\x03 \x01(\x05\"`\n\x08\x44\x61taLoss\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\x12\x13\n\x0b\x64\x65scription\x18\x05 \x01(\t2}\n\x13\x42\x61\x63kupStatusService\x12\x66\n\x0fGetBackupStatus\x12(.cloudless.api.v1.GetBackupStatusRequest\x1a).cloudless.api.v1.GetBackupStatusResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,13 +37,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETBACKUPSTATUSRESPONSE']._serialized_start=128
   _globals['_GETBACKUPSTATUSRESPONSE']._serialized_end=350
   _globals['_PROTECTEDDATA']._serialized_start=353
-  _globals['_PROTECTEDDATA']._serialized_end=594
-  _globals['_DATACOPY']._serialized_start=596
-  _globals['_DATACOPY']._serialized_end=676
-  _globals['_MACHINELOSS']._serialized_start=678
-  _globals['_MACHINELOSS']._serialized_end=773
-  _globals['_DATALOSS']._serialized_start=775
-  _globals['_DATALOSS']._serialized_end=871
-  _globals['_BACKUPSTATUSSERVICE']._serialized_start=873
-  _globals['_BACKUPSTATUSSERVICE']._serialized_end=998
+  _globals['_PROTECTEDDATA']._serialized_end=619
+  _globals['_DATACOPY']._serialized_start=621
+  _globals['_DATACOPY']._serialized_end=731
+  _globals['_MACHINELOSS']._serialized_start=733
+  _globals['_MACHINELOSS']._serialized_end=828
+  _globals['_DATALOSS']._serialized_start=830
+  _globals['_DATALOSS']._serialized_end=926
+  _globals['_BACKUPSTATUSSERVICE']._serialized_start=928
+  _globals['_BACKUPSTATUSSERVICE']._serialized_end=1053
 # @@protoc_insertion_point(module_scope)

@@ -30,7 +30,7 @@ class GetBackupStatusResponse(_message.Message):
     def __init__(self, data: _Optional[_Iterable[_Union[ProtectedData, _Mapping]]] = ..., omitted_data: _Optional[int] = ..., machines: _Optional[_Iterable[_Union[MachineLoss, _Mapping]]] = ..., omitted_machines: _Optional[int] = ..., all_machines: _Optional[_Union[MachineLoss, _Mapping]] = ...) -> None: ...
 
 class ProtectedData(_message.Message):
-    __slots__ = ("kind", "namespace", "name", "protection", "location", "size_bytes", "copies", "schedule", "checked_at_ms", "warning", "next_step")
+    __slots__ = ("kind", "namespace", "name", "protection", "location", "size_bytes", "copies", "schedule", "checked_at_ms", "warning", "next_step", "checked_percent")
     KIND_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -42,6 +42,7 @@ class ProtectedData(_message.Message):
     CHECKED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
     NEXT_STEP_FIELD_NUMBER: _ClassVar[int]
+    CHECKED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     kind: str
     namespace: str
     name: str
@@ -53,19 +54,22 @@ class ProtectedData(_message.Message):
     checked_at_ms: int
     warning: str
     next_step: str
-    def __init__(self, kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., protection: _Optional[str] = ..., location: _Optional[str] = ..., size_bytes: _Optional[int] = ..., copies: _Optional[_Iterable[_Union[DataCopy, _Mapping]]] = ..., schedule: _Optional[str] = ..., checked_at_ms: _Optional[int] = ..., warning: _Optional[str] = ..., next_step: _Optional[str] = ...) -> None: ...
+    checked_percent: int
+    def __init__(self, kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., protection: _Optional[str] = ..., location: _Optional[str] = ..., size_bytes: _Optional[int] = ..., copies: _Optional[_Iterable[_Union[DataCopy, _Mapping]]] = ..., schedule: _Optional[str] = ..., checked_at_ms: _Optional[int] = ..., warning: _Optional[str] = ..., next_step: _Optional[str] = ..., checked_percent: _Optional[int] = ...) -> None: ...
 
 class DataCopy(_message.Message):
-    __slots__ = ("kind", "place", "current_at_ms", "external")
+    __slots__ = ("kind", "place", "current_at_ms", "external", "unreachable_since_ms")
     KIND_FIELD_NUMBER: _ClassVar[int]
     PLACE_FIELD_NUMBER: _ClassVar[int]
     CURRENT_AT_MS_FIELD_NUMBER: _ClassVar[int]
     EXTERNAL_FIELD_NUMBER: _ClassVar[int]
+    UNREACHABLE_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     kind: str
     place: str
     current_at_ms: int
     external: bool
-    def __init__(self, kind: _Optional[str] = ..., place: _Optional[str] = ..., current_at_ms: _Optional[int] = ..., external: bool = ...) -> None: ...
+    unreachable_since_ms: int
+    def __init__(self, kind: _Optional[str] = ..., place: _Optional[str] = ..., current_at_ms: _Optional[int] = ..., external: bool = ..., unreachable_since_ms: _Optional[int] = ...) -> None: ...
 
 class MachineLoss(_message.Message):
     __slots__ = ("name", "losses", "omitted_losses")

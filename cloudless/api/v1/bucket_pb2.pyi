@@ -110,7 +110,7 @@ class BucketSnapshotPolicy(_message.Message):
     def __init__(self, schedule: _Optional[str] = ..., time_zone: _Optional[str] = ..., keep: _Optional[int] = ..., keep_for_ms: _Optional[int] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ...) -> None: ...
 
 class BucketSnapshots(_message.Message):
-    __slots__ = ("location", "repository", "fingerprint", "floor_id", "latest", "taken_at_ms", "objects", "size_bytes", "transferred_bytes", "kept", "requested", "id", "node_id", "started_at_ms", "reported_at_ms", "step", "done_bytes", "failures", "failed_on", "message")
+    __slots__ = ("location", "repository", "fingerprint", "floor_id", "latest", "taken_at_ms", "objects", "size_bytes", "transferred_bytes", "kept", "requested", "id", "node_id", "started_at_ms", "reported_at_ms", "step", "done_bytes", "failures", "failed_on", "message", "unread_since_ms")
     LOCATION_FIELD_NUMBER: _ClassVar[int]
     REPOSITORY_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
@@ -131,6 +131,7 @@ class BucketSnapshots(_message.Message):
     FAILURES_FIELD_NUMBER: _ClassVar[int]
     FAILED_ON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     location: str
     repository: str
     fingerprint: str
@@ -151,7 +152,8 @@ class BucketSnapshots(_message.Message):
     failures: int
     failed_on: str
     message: str
-    def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., fingerprint: _Optional[str] = ..., floor_id: _Optional[int] = ..., latest: _Optional[str] = ..., taken_at_ms: _Optional[int] = ..., objects: _Optional[int] = ..., size_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., kept: _Optional[int] = ..., requested: bool = ..., id: _Optional[int] = ..., node_id: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., reported_at_ms: _Optional[int] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., failures: _Optional[int] = ..., failed_on: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+    unread_since_ms: int
+    def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., fingerprint: _Optional[str] = ..., floor_id: _Optional[int] = ..., latest: _Optional[str] = ..., taken_at_ms: _Optional[int] = ..., objects: _Optional[int] = ..., size_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., kept: _Optional[int] = ..., requested: bool = ..., id: _Optional[int] = ..., node_id: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., reported_at_ms: _Optional[int] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., failures: _Optional[int] = ..., failed_on: _Optional[str] = ..., message: _Optional[str] = ..., unread_since_ms: _Optional[int] = ...) -> None: ...
 
 class Bucket(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "status", "snapshots", "permissions")

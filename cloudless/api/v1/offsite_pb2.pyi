@@ -72,6 +72,14 @@ class DeleteOffsiteTargetResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class ReadBackOffsiteTargetRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ReadBackOffsiteTargetResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class GetOffsiteStatusRequest(_message.Message):
     __slots__ = ("omit_coverage",)
     OMIT_COVERAGE_FIELD_NUMBER: _ClassVar[int]

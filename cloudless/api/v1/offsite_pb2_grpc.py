@@ -45,6 +45,11 @@ class OffsiteServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.DeleteOffsiteTargetRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.DeleteOffsiteTargetResponse.FromString,
                 _registered_method=True)
+        self.ReadBackOffsiteTarget = channel.unary_unary(
+                '/cloudless.api.v1.OffsiteService/ReadBackOffsiteTarget',
+                request_serializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.ReadBackOffsiteTargetRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.ReadBackOffsiteTargetResponse.FromString,
+                _registered_method=True)
         self.GetOffsiteStatus = channel.unary_unary(
                 '/cloudless.api.v1.OffsiteService/GetOffsiteStatus',
                 request_serializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.GetOffsiteStatusRequest.SerializeToString,
@@ -69,6 +74,13 @@ class OffsiteServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadBackOffsiteTarget(self, request, context):
+        """Returns when the snapshots' records have been compared with the bucket. Lost copies are then made again.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetOffsiteStatus(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -87,6 +99,11 @@ def add_OffsiteServiceServicer_to_server(servicer, server):
                     servicer.DeleteOffsiteTarget,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.DeleteOffsiteTargetRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.DeleteOffsiteTargetResponse.SerializeToString,
+            ),
+            'ReadBackOffsiteTarget': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadBackOffsiteTarget,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.ReadBackOffsiteTargetRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_offsite__pb2.ReadBackOffsiteTargetResponse.SerializeToString,
             ),
             'GetOffsiteStatus': grpc.unary_unary_rpc_method_handler(
                     servicer.GetOffsiteStatus,
@@ -148,6 +165,33 @@ class OffsiteService(object):
             '/cloudless.api.v1.OffsiteService/DeleteOffsiteTarget',
             cloudless_dot_api_dot_v1_dot_offsite__pb2.DeleteOffsiteTargetRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_offsite__pb2.DeleteOffsiteTargetResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadBackOffsiteTarget(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.OffsiteService/ReadBackOffsiteTarget',
+            cloudless_dot_api_dot_v1_dot_offsite__pb2.ReadBackOffsiteTargetRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_offsite__pb2.ReadBackOffsiteTargetResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -348,7 +348,7 @@ class VolumeWriter(_message.Message):
     def __init__(self, workload: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failed: bool = ...) -> None: ...
 
 class VolumeStatus(_message.Message):
-    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "failed_at_ms", "fingerprint", "unchanged_since", "scrub", "damage", "snapshot_obstacle", "snapshot_days", "schedule", "snapshots", "check", "accepted_index", "diverged", "vacated_node", "origin_volume", "unapplied_files", "left_files")
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "failed_at_ms", "fingerprint", "unchanged_since", "scrub", "damage", "snapshot_obstacle", "snapshot_days", "keepers", "schedule", "snapshots", "check", "accepted_index", "diverged", "vacated_node", "origin_volume", "unapplied_files", "left_files")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -377,6 +377,7 @@ class VolumeStatus(_message.Message):
     DAMAGE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_DAYS_FIELD_NUMBER: _ClassVar[int]
+    KEEPERS_FIELD_NUMBER: _ClassVar[int]
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
@@ -414,6 +415,7 @@ class VolumeStatus(_message.Message):
     damage: VolumeDamage
     snapshot_obstacle: str
     snapshot_days: int
+    keepers: _containers.RepeatedCompositeFieldContainer[_volume_task_pb2.RepositoryKeeper]
     schedule: str
     snapshots: SnapshotPolicy
     check: _volume_task_pb2.SnapshotCheck
@@ -423,7 +425,7 @@ class VolumeStatus(_message.Message):
     origin_volume: str
     unapplied_files: _containers.RepeatedScalarFieldContainer[str]
     left_files: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., scrub: _Optional[_Union[VolumeScrub, _Mapping]] = ..., damage: _Optional[_Union[VolumeDamage, _Mapping]] = ..., snapshot_obstacle: _Optional[str] = ..., snapshot_days: _Optional[int] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., accepted_index: _Optional[int] = ..., diverged: bool = ..., vacated_node: _Optional[str] = ..., origin_volume: _Optional[str] = ..., unapplied_files: _Optional[_Iterable[str]] = ..., left_files: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., scrub: _Optional[_Union[VolumeScrub, _Mapping]] = ..., damage: _Optional[_Union[VolumeDamage, _Mapping]] = ..., snapshot_obstacle: _Optional[str] = ..., snapshot_days: _Optional[int] = ..., keepers: _Optional[_Iterable[_Union[_volume_task_pb2.RepositoryKeeper, _Mapping]]] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., accepted_index: _Optional[int] = ..., diverged: bool = ..., vacated_node: _Optional[str] = ..., origin_volume: _Optional[str] = ..., unapplied_files: _Optional[_Iterable[str]] = ..., left_files: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")

@@ -195,7 +195,7 @@ class ReceiveTask(_message.Message):
     def __init__(self, round: _Optional[int] = ..., from_node: _Optional[str] = ..., from_uid: _Optional[str] = ..., verify: _Optional[int] = ...) -> None: ...
 
 class SnapshotCheck(_message.Message):
-    __slots__ = ("id", "snapshot", "node_id", "volume_uid", "started_at_ms", "finished_at_ms", "failure", "damaged", "size_bytes", "files", "urgent", "count", "repaired", "damaged_snapshots")
+    __slots__ = ("id", "snapshot", "node_id", "volume_uid", "started_at_ms", "finished_at_ms", "failure", "damaged", "size_bytes", "files", "urgent", "count", "repaired", "damaged_snapshots", "restored")
     ID_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
@@ -210,6 +210,7 @@ class SnapshotCheck(_message.Message):
     COUNT_FIELD_NUMBER: _ClassVar[int]
     REPAIRED_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_FIELD_NUMBER: _ClassVar[int]
     id: int
     snapshot: str
     node_id: str
@@ -224,10 +225,29 @@ class SnapshotCheck(_message.Message):
     count: int
     repaired: int
     damaged_snapshots: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[int] = ..., snapshot: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., damaged: bool = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., urgent: bool = ..., count: _Optional[int] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[str]] = ...) -> None: ...
+    restored: RestoreTest
+    def __init__(self, id: _Optional[int] = ..., snapshot: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., damaged: bool = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., urgent: bool = ..., count: _Optional[int] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[str]] = ..., restored: _Optional[_Union[RestoreTest, _Mapping]] = ...) -> None: ...
+
+class RestoreTest(_message.Message):
+    __slots__ = ("at_ms", "percent")
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    PERCENT_FIELD_NUMBER: _ClassVar[int]
+    at_ms: int
+    percent: int
+    def __init__(self, at_ms: _Optional[int] = ..., percent: _Optional[int] = ...) -> None: ...
+
+class RepositoryKeeper(_message.Message):
+    __slots__ = ("node_id", "snapshot_id", "full")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
+    FULL_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    snapshot_id: int
+    full: bool
+    def __init__(self, node_id: _Optional[str] = ..., snapshot_id: _Optional[int] = ..., full: bool = ...) -> None: ...
 
 class VolumeTaskStatus(_message.Message):
-    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch", "damage", "repaired", "damaged_snapshots", "damaged_files", "damaged_paths")
+    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch", "damage", "repaired", "damaged_snapshots", "damaged_files", "damaged_paths", "restored_percent")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
@@ -246,6 +266,7 @@ class VolumeTaskStatus(_message.Message):
     DAMAGED_SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_FILES_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_PATHS_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     state: VolumeTaskState
     step: str
@@ -264,7 +285,8 @@ class VolumeTaskStatus(_message.Message):
     damaged_snapshots: _containers.RepeatedScalarFieldContainer[int]
     damaged_files: int
     damaged_paths: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ..., damage: _Optional[_Union[DamageReport, _Mapping]] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[int]] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ...) -> None: ...
+    restored_percent: int
+    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ..., damage: _Optional[_Union[DamageReport, _Mapping]] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[int]] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ..., restored_percent: _Optional[int] = ...) -> None: ...
 
 class OpenVolumeTaskRequest(_message.Message):
     __slots__ = ("task_id",)

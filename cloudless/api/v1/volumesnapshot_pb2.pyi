@@ -85,7 +85,7 @@ class VolumeSnapshotSpec(_message.Message):
     def __init__(self, volume: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshotStatus(_message.Message):
-    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason", "location_warning")
+    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason", "location_warning", "restored", "unread", "held_by")
     RETRIES_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
@@ -110,6 +110,9 @@ class VolumeSnapshotStatus(_message.Message):
     LOCATION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     LOCATION_WARNING_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_FIELD_NUMBER: _ClassVar[int]
+    HELD_BY_FIELD_NUMBER: _ClassVar[int]
     retries: int
     phase: SnapshotPhase
     trigger: SnapshotTrigger
@@ -134,7 +137,10 @@ class VolumeSnapshotStatus(_message.Message):
     location: str
     reason: str
     location_warning: str
-    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ...) -> None: ...
+    restored: _volume_task_pb2.RestoreTest
+    unread: ReadFailure
+    held_by: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ..., restored: _Optional[_Union[_volume_task_pb2.RestoreTest, _Mapping]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., held_by: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class VolumeSnapshot(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
@@ -155,7 +161,7 @@ class VolumeSnapshot(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeSnapshotStatus, _Mapping]] = ..., deleting: bool = ...) -> None: ...
 
 class VolumeRepository(_message.Message):
-    __slots__ = ("metadata", "destination", "imported_from", "include_deleted", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at", "check", "reader", "leased_at_ms", "key_check", "stranded", "warning")
+    __slots__ = ("metadata", "destination", "imported_from", "include_deleted", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at", "check", "reader", "leased_at_ms", "key_check", "stranded", "warning", "losses", "unread", "keepers")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     DESTINATION_FIELD_NUMBER: _ClassVar[int]
     IMPORTED_FROM_FIELD_NUMBER: _ClassVar[int]
@@ -174,6 +180,9 @@ class VolumeRepository(_message.Message):
     KEY_CHECK_FIELD_NUMBER: _ClassVar[int]
     STRANDED_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
+    LOSSES_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_FIELD_NUMBER: _ClassVar[int]
+    KEEPERS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     destination: _volume_pb2.SnapshotDestination
     imported_from: str
@@ -192,7 +201,28 @@ class VolumeRepository(_message.Message):
     key_check: str
     stranded: bool
     warning: str
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: bool = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., reader: _Optional[str] = ..., leased_at_ms: _Optional[int] = ..., key_check: _Optional[str] = ..., stranded: bool = ..., warning: _Optional[str] = ...) -> None: ...
+    losses: _containers.RepeatedCompositeFieldContainer[SnapshotLoss]
+    unread: ReadFailure
+    keepers: _containers.RepeatedCompositeFieldContainer[_volume_task_pb2.RepositoryKeeper]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: bool = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., reader: _Optional[str] = ..., leased_at_ms: _Optional[int] = ..., key_check: _Optional[str] = ..., stranded: bool = ..., warning: _Optional[str] = ..., losses: _Optional[_Iterable[_Union[SnapshotLoss, _Mapping]]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., keepers: _Optional[_Iterable[_Union[_volume_task_pb2.RepositoryKeeper, _Mapping]]] = ...) -> None: ...
+
+class SnapshotLoss(_message.Message):
+    __slots__ = ("snapshot_id", "object", "altered")
+    SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_FIELD_NUMBER: _ClassVar[int]
+    ALTERED_FIELD_NUMBER: _ClassVar[int]
+    snapshot_id: int
+    object: str
+    altered: bool
+    def __init__(self, snapshot_id: _Optional[int] = ..., object: _Optional[str] = ..., altered: bool = ...) -> None: ...
+
+class ReadFailure(_message.Message):
+    __slots__ = ("since_ms", "cause")
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    since_ms: int
+    cause: str
+    def __init__(self, since_ms: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class PutVolumeSnapshotRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
@@ -409,6 +439,28 @@ class RecordRepositoryPassword(_message.Message):
     name: str
     key_check: str
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., key_check: _Optional[str] = ...) -> None: ...
+
+class RecordReadBack(_message.Message):
+    __slots__ = ("namespace", "name", "losses", "failure")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    LOSSES_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    losses: _containers.RepeatedCompositeFieldContainer[SnapshotLoss]
+    failure: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., losses: _Optional[_Iterable[_Union[SnapshotLoss, _Mapping]]] = ..., failure: _Optional[str] = ...) -> None: ...
+
+class SetRepositoryKeepers(_message.Message):
+    __slots__ = ("namespace", "name", "keepers")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    KEEPERS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    keepers: _containers.RepeatedCompositeFieldContainer[_volume_task_pb2.RepositoryKeeper]
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., keepers: _Optional[_Iterable[_Union[_volume_task_pb2.RepositoryKeeper, _Mapping]]] = ...) -> None: ...
 
 class RetryVolumeFill(_message.Message):
     __slots__ = ("namespace", "name")

@@ -12,10 +12,12 @@ from cloudless.backups.protection.machines import Machines
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.nodes import is_ready
 from cloudless.problems.rules.offsite import PASSWORD_CHANGED
+from cloudless.problems.rules.snapshots import unread_cause
 from cloudless.problems.unprotected import gap_of, unmanaged_step
 from cloudless.resources.bucket.snapshots import SCHEDULE
 from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT
-from cloudless.wording import counted, listed
+from cloudless.resources.volumesnapshot.model import DATA_LOST
+from cloudless.wording import counted, listed, span
 
 CONTROL_PLANE: Final = "control plane"
 _PLACES: Final = {"bucket": "external bucket", "download": "another machine"}
@@ -124,10 +126,12 @@ class Volume(Data):
         self._snapshots = sorted(_usable(volume, snapshots), key=lambda each: -each.status.started_at_ms)
         is_heard = any(view.node.id == status.node_id and is_ready(view.node) for view in facts.nodes or ())
         current_at_ms = facts.now_ms if status.standby.current and is_heard else status.standby.synced_at_ms
-        self._standby = pb.DataCopy(kind="standby", place=status.standby.node_id, current_at_ms=current_at_ms)
-        gap = gap_of(volume, machines)
+        self._away = {view.node.id: view.node.state_since_ms for view in facts.nodes or () if not is_ready(view.node)}
+        self._standby = self._on_node("standby", status.standby.node_id, current_at_ms)
+        gap, check = gap_of(volume, machines), status.check
+        is_copied = any(each.snapshot_id for each in status.keepers)
         self._is_lost = self._is_lost or bool(status.failed_at_ms)
-        newest = {_snapshot(each).place: _snapshot(each) for each in reversed(self._snapshots)}
+        newest = {copy.place: copy for each in reversed(self._snapshots) for copy in self._copies_of(each)}
         copies = [each for each in (self._standby, *newest.values()) if each.current_at_ms]
         copies.sort(key=lambda each: -each.current_at_ms)
         namespace, schedule = volume.metadata.namespace, status.snapshots.schedule or volume.spec.snapshots.schedule
@@ -135,6 +139,8 @@ class Volume(Data):
             step = f"see `cloudlessctl describe volume {volume.metadata.name} -n {namespace}`"
         elif gap is not None:
             step = gap.next_step
+        elif is_copied:
+            step = "protect the control plane, which has the keys of its snapshots, or run `cloudlessctl backup target`"
         elif copies:
             step = "take its snapshots off-site (`cloudlessctl backup target`), or give it a standby on another machine"
         elif schedule and status.schedule != DEFAULT:
@@ -148,11 +154,14 @@ class Volume(Data):
             if status.schedule == DEFAULT and schedule.endswith(" * * * *")
             else schedule
         )
-        paused = status.standby.node_id and status.snapshot_obstacle not in ("", AWAITS_STANDBY)
+        paused = status.snapshot_obstacle not in ("", AWAITS_STANDBY)
         obstacle = f"it gets no default snapshots: {status.snapshot_obstacle}" if paused else ""
         last = max(snapshots, key=lambda each: each.status.finished_at_ms, default=None)
         failed = last is not None and last.status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_FAILED
         failure = f"its last snapshot failed: {last.status.message}" if last and failed else ""
+        lacks_standby = "" if is_copied and status.standby.by_default else status.standby.message
+        unread = unread_cause([each.status for each in self._snapshots], facts.now_ms)
+        warnings = (failure, *_unusable(snapshots), unread, _failed_check(check, facts.now_ms), lacks_standby, obstacle)
         self.message = pb.ProtectedData(
             kind="volume",
             namespace=namespace,
@@ -161,20 +170,31 @@ class Volume(Data):
             size_bytes=status.used_bytes or next((each.status.size_bytes for each in self._snapshots), 0),
             copies=copies,
             schedule=schedule,
-            checked_at_ms=0 if status.check.failure else status.check.finished_at_ms,
-            warning="; ".join(
-                filter(None, (failure, _stranded(snapshots), status.check.failure, status.standby.message, obstacle))
-            ),
+            checked_at_ms=0 if check.failure else check.restored.at_ms or check.finished_at_ms,
+            checked_percent=0 if check.failure else check.restored.percent,
+            warning="; ".join(filter(None, warnings)),
             next_step=step,
         )
 
     def loss(self, lost: Machines) -> Loss | None:
         if not self._is_lost and self._node not in lost.nodes:
             return None
-        left = [_snapshot(each) for each in self._snapshots if self._outlives(each, lost)]
+        known = (each for each in self._snapshots if self._outlives(each, lost))
+        left = [copy for each in known for copy in self._copies_of(each) if copy.place not in lost.nodes]
         if self._standby.current_at_ms and self._standby.place not in lost.nodes:
             left.append(self._standby)
         return _newest(left, "all of its files")
+
+    def _copies_of(self, snapshot: Any) -> list[Any]:
+        """A local snapshot is a copy on each node that has it whole."""
+        status = snapshot.status
+        return [self._on_node("snapshot", each, status.started_at_ms) for each in status.held_by] or [
+            _snapshot(snapshot)
+        ]
+
+    def _on_node(self, kind: str, node_id: str, current_at_ms: int) -> Any:
+        since_ms = self._away.get(node_id, 0)
+        return pb.DataCopy(kind=kind, place=node_id, current_at_ms=current_at_ms, unreachable_since_ms=since_ms)
 
     def _outlives(self, snapshot: Any, lost: Machines) -> bool:
         """One in the object store needs its chunks, and a control plane that is recent enough to know them."""
@@ -183,12 +203,19 @@ class Volume(Data):
             return True
         if records is not None and (records.copy is None or records.copy.current_at_ms < status.finished_at_ms):
             return False
-        return not self._store.loses_chunks(snapshot.metadata.namespace, _SNAPSHOT_BUCKET + status.repository, lost)
+        bucket = _SNAPSHOT_BUCKET + status.repository
+        return bool(status.held_by) or not self._store.loses_chunks(snapshot.metadata.namespace, bucket, lost)
 
 
-def _stranded(snapshots: Sequence[Any]) -> str:
-    found = [each for each in snapshots if each.status.root and each.status.reason == PASSWORD_CHANGED]
-    return f"snapshot {listed([each.metadata.name for each in found], 3)}: {found[-1].status.message}" if found else ""
+def _failed_check(check: Any, now_ms: int) -> str:
+    passed = f" (a test restore last passed {span(now_ms - check.restored.at_ms)} ago)" * bool(check.restored.at_ms)
+    return str(check.failure and check.failure + passed)
+
+
+def _unusable(snapshots: Sequence[Any]) -> Iterable[str]:
+    for reason in (PASSWORD_CHANGED, DATA_LOST):
+        if found := [each for each in snapshots if each.status.root and each.status.reason == reason]:
+            yield f"snapshot {listed([each.metadata.name for each in found], 3)}: {found[-1].status.message}"
 
 
 def _usable(volume: Any, snapshots: Sequence[Any]) -> Iterable[Any]:
@@ -206,7 +233,10 @@ def _snapshot(snapshot: Any) -> Any:
     status = snapshot.status
     external = status.location != _IN_FABRIC
     place = status.location.rpartition("/")[0] if external else "object store"
-    return pb.DataCopy(kind="snapshot", place=place, current_at_ms=status.started_at_ms, external=external)
+    at_ms, since_ms = status.started_at_ms, status.unread.since_ms
+    return pb.DataCopy(
+        kind="snapshot", place=place, current_at_ms=at_ms, external=external, unreachable_since_ms=since_ms
+    )
 
 
 class Unmanaged(Data):
@@ -233,6 +263,7 @@ class Bucket(Data):
         namespace, name = bucket.metadata.namespace, bucket.metadata.name
         health = store.health.get((namespace, name))
         copy = pb.DataCopy(kind="snapshot", place=taken.location, current_at_ms=taken.taken_at_ms, external=True)
+        copy.unreachable_since_ms = taken.unread_since_ms
         spread = health is not None and health.chunks and health.survives_with_absent >= 0
         self.message = pb.ProtectedData(
             kind="bucket",

@@ -107,7 +107,8 @@ def _cost(name: str, losses: list[tuple[Data, Loss]], now_ms: int) -> Any:
 
 
 def _since(copy: Any, now_ms: int) -> str:
-    return f"the writes of the last {span(max(1000, now_ms - copy.current_at_ms))} ({copy.kind}: {copy.place})"
+    away = f", unreachable for {span(max(1000, now_ms - copy.unreachable_since_ms))}" * bool(copy.unreachable_since_ms)
+    return f"the writes of the last {span(max(1000, now_ms - copy.current_at_ms))} ({copy.kind}: {copy.place}{away})"
 
 
 def _rank(data: Any) -> tuple[bool, int, str, str, str]:

@@ -22,6 +22,7 @@ class Progress:
     damaged_paths: tuple[str, ...] = ()  # the first of them
     repaired: int = 0  # chunks that a check has written again
     damaged_snapshots: tuple[int, ...] = ()  # the ids of older snapshots that it could not mend
+    restored_percent: int = 0  # of the snapshot's data that a check restored into scratch space
 
     def begin(self, step: str, total_bytes: int = 0) -> None:
         self.step, self.done_bytes, self.total_bytes = step, 0, total_bytes

@@ -139,8 +139,7 @@ class Repository:
 
     def references(self) -> list[Reference]:
         """The snapshots whose roots are in the bucket, by id."""
-        found = (_ROOT_NAME.fullmatch(name) for name in self.objects.sizes(ROOTS))
-        return sorted(Reference(int(match[1]), match[2]) for match in found if match)
+        return references_in(self.objects.sizes(ROOTS))
 
     def root(self, snapshot: Reference) -> Root:
         if not manifest.DIGEST.fullmatch(snapshot.root):
@@ -287,6 +286,11 @@ def _decode_lines(lines: Sequence[bytes]) -> list[Line]:
         return [msgspec.convert(json.loads(line), Line) for line in lines]
     except (msgspec.ValidationError, *_INVALID):
         raise damaged("its file list is invalid") from None
+
+
+def references_in(names: Iterable[str]) -> list[Reference]:
+    """Returns the snapshots whose roots are among these objects, by id."""
+    return sorted(Reference(int(match[1]), match[2]) for match in map(_ROOT_NAME.fullmatch, names) if match)
 
 
 def _ranges(ids: Iterable[str], locations: Mapping[str, Location]) -> Iterator[list[str]]:

@@ -13,6 +13,7 @@ from cloudless.core.storage.volume_damage import DamageReport, ScrubAction
 CHECK_FEATURE: Final = "containerd.snapshot-checks"  # a node without it gets no `check`
 FEATURE: Final = "containerd.volume-snapshots"  # a node without it gets no task
 FILES_FEATURE: Final = "containerd.snapshot-files"  # a node without it lists and reads no path of a snapshot
+LOCAL_FEATURE: Final = "containerd.local-snapshots"  # a node without it cannot keep chunks to itself
 SYNC_FEATURE: Final = "containerd.volume-sync"  # a node without it gets no `send` or `receive`
 PATHS_MAX: Final = 20  # of the damaged files that a restore reports
 PATH_LENGTH_MAX: Final = 200
@@ -138,6 +139,23 @@ class VolumeTask:
 
 
 @quick_frozen
+class RestoreTest:
+    """A restore into scratch space that matched the snapshot's record."""
+
+    at_ms: int = 0
+    percent: int = 0  # of the snapshot's data; 100: all of it
+
+
+@quick_frozen
+class RepositoryKeeper:
+    """A node that holds the chunks of a repository in a fabric with one stable machine."""
+
+    node_id: str = ""
+    snapshot_id: int = 0  # it has all chunks of the snapshots up to this id; 0: of none
+    full: bool = False  # it keeps its chunks, but gets no further ones
+
+
+@quick_frozen
 class SnapshotCheck:
     """The latest restore check of a repository, and the latest result."""
 
@@ -155,6 +173,7 @@ class SnapshotCheck:
     count: Annotated[int, Since(18)] = 0  # of results; it selects the part that the next check reads
     repaired: Annotated[int, Since(18)] = 0  # chunks that it wrote again
     damaged_snapshots: Annotated[tuple[str, ...], Since(18)] = ()  # older ones that it could not mend
+    restored: Annotated[RestoreTest | None, Since(19)] = None  # the latest that has passed
 
 
 class VolumeTaskState(StrEnum):
@@ -183,3 +202,4 @@ class VolumeTaskStatus:
     damage: Annotated[DamageReport | None, Since(18)] = None  # of the task's copy, in a result; None: unknown
     repaired: Annotated[int, Since(18)] = 0  # chunks that a check has written again
     damaged_snapshots: Annotated[tuple[int, ...], Since(18)] = ()  # the ids of older snapshots that it could not mend
+    restored_percent: Annotated[int, Since(19)] = 0  # of the snapshot's data that a check restored into scratch space

@@ -3,15 +3,23 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.snapshotschedule.model import is_default
-from cloudless.wording import span
+from cloudless.resources.volumesnapshot.model import DATA_LOST
+from cloudless.wording import listed, span
 
 PENDING_MS_MAX: Final = 15 * 60_000
+
+
+def unread_cause(statuses: Iterable[Any], now_ms: int) -> str:
+    """Returns since when the bucket of one of these snapshots cannot be read back, or an empty string."""
+    unread = next((each.unread for each in statuses if each.unread.since_ms), None)
+    waited = span(max(1000, now_ms - unread.since_ms)) if unread else ""
+    return f"its snapshots could not be read back for {waited}: {unread.cause}" if unread else ""
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
@@ -21,12 +29,25 @@ def problems(facts: Facts) -> Iterator[Problem]:
         if not snapshot.deleting and (key := (snapshot.metadata.namespace, snapshot.spec.volume)) in volumes:
             by_volume[key].append(snapshot)
     for (namespace, volume), taken in by_volume.items():
-        ready = [each for each in taken if each.status.phase == pb.SNAPSHOT_PHASE_READY]
+        stored = [each for each in taken if each.status.phase == pb.SNAPSHOT_PHASE_READY]
+        ready = [each for each in stored if each.status.reason != DATA_LOST]
         later = [each for each in taken if not ready or each.created_at_ms > ready[-1].created_at_ms]
         failed = [each for each in later if each.status.phase == pb.SNAPSHOT_PHASE_FAILED]
         pending = [each for each in taken if each.status.phase == pb.SNAPSHOT_PHASE_PENDING]
         left = f"the last good one is {span(facts.now_ms - ready[-1].created_at_ms)} old" if ready else "it has none"
         step = f"see `cloudlessctl describe volume {volume} -n {namespace}`"
+        # `SnapshotDamaged` and the scrub's problems report the results of checks.
+        if lost := [each for each in stored if each.status.message.startswith("lost:")]:
+            cause = f"snapshot {listed([each.metadata.name for each in lost], 3)}: {lost[-1].status.message}; {left}"
+            remedy = (
+                "find out what deleted or changed the data, such as a lifecycle rule. A schedule takes a new snapshot; "
+                f"`cloudlessctl delete volumesnapshot NAME -n {namespace}` forgets a lost one"
+            )
+            severity = Severity.ERROR if lost[-1] is stored[-1] else Severity.WARNING
+            yield Problem(severity, "volume", volume, "SnapshotsLost", cause, remedy, namespace)
+        if cause := unread_cause([each.status for each in ready[-1:]], facts.now_ms):
+            remedy = "check the endpoint and its keys; `cloudlessctl backup target --wait` tries again"
+            yield Problem(Severity.WARNING, "volume", volume, "SnapshotsUnreadable", cause, remedy, namespace)
         if failed:
             cause = f"snapshot {failed[-1].metadata.name} failed: {failed[-1].status.message}; {left}"
             severity = Severity.WARNING if is_default(failed[-1]) else Severity.ERROR

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Schedule
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import SnapshotDestination, SnapshotPolicy, policy_violations
@@ -51,6 +52,7 @@ class BucketSnapshots:
     failures: int = 0
     failed_on: str = ""
     message: str = ""
+    unread_since_ms: Annotated[int, Since(19)] = 0
 
 
 def location_of(to: SnapshotDestination) -> str:

@@ -15,7 +15,7 @@ from cloudless.core.rules.validation import validate_metadata, validate_name
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
-from cloudless.core.storage.volume_tasks import SnapshotCheck
+from cloudless.core.storage.volume_tasks import RepositoryKeeper, SnapshotCheck
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.integrity import VolumeDamage, VolumeScrub
 from cloudless.resources.volume.location import location_violations
@@ -100,6 +100,7 @@ class VolumeStatus:
     # Computed when read.
     snapshot_obstacle: Annotated[str, Since(18)] = ""  # why the fabric's default snapshots are not taken now
     snapshot_days: Annotated[int, Since(18)] = 0  # of which the fabric's default schedule keeps the first snapshot
+    keepers: Annotated[tuple[RepositoryKeeper, ...], Since(19)] = ()  # the other nodes that get its local snapshots
     schedule: Annotated[str, Since(17)] = ""  # the SnapshotSchedule that it follows
     snapshots: Annotated[SnapshotPolicy | None, Since(17)] = None  # the policy that applies, unless it is the spec's
     check: Annotated[SnapshotCheck | None, Since(17)] = None  # of the repository with its latest snapshot

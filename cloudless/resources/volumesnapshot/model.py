@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Final
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.since import Since, members_since
 from cloudless.core.spec import Metadata
-from cloudless.core.storage.volume_tasks import SnapshotCheck
+from cloudless.core.storage.volume_tasks import RepositoryKeeper, RestoreTest, SnapshotCheck
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volume.transfer import TaskProgress
+
+DATA_LOST: Final = "DataLost"  # the `reason` of a ready snapshot that cannot be restored in full
 
 
 @quick_frozen
@@ -35,6 +37,21 @@ class SnapshotTrigger(StrEnum):
     SCHEDULE = "Schedule"
     MOVE = "Move"
     IMPORT = "Import"  # it was found in an external bucket
+
+
+@quick_frozen
+class SnapshotLoss:
+    """An object that a snapshot needs, and that its bucket no longer has as it was written."""
+
+    snapshot_id: int = 0
+    object: str = ""
+    altered: bool = False  # it has other bytes; otherwise it is missing, or has another size
+
+
+@quick_frozen
+class ReadFailure:
+    since_ms: int = 0
+    cause: str = ""
 
 
 @quick_frozen
@@ -60,9 +77,12 @@ class VolumeSnapshotStatus:
     message: str = ""  # why it failed; while pending, what it waits for (computed when read)
     progress: TaskProgress | None = None  # while it is captured
     location: str = ""  # where it is stored; computed when read
-    reason: Annotated[str, Since(18)] = ""  # why its node failed to capture it; when read, also PasswordChanged
+    reason: Annotated[str, Since(18)] = ""  # why its node failed to capture it; when read, why it is unusable
     location_warning: Annotated[str, Since(18)] = ""  # the `warning` of its repository; computed when read
     retries: Annotated[int, Since(18)] = 0  # scheduled snapshots that failed in a row before it
+    restored: Annotated[RestoreTest | None, Since(19)] = None  # the latest that it has passed
+    unread: Annotated[ReadFailure | None, Since(19)] = None  # of its repository; computed when read
+    held_by: Annotated[tuple[str, ...], Since(19)] = ()  # the keepers that have all of its chunks; computed when read
 
 
 @quick_frozen
@@ -98,6 +118,9 @@ class VolumeRepository:
     key_check: Annotated[str, Since(18)] = ""  # of the key that its snapshots need; empty: unknown
     stranded: Annotated[bool, Since(18)] = False  # its secret has another password now
     warning: Annotated[str, Since(18)] = ""  # why its latest prune freed no space
+    losses: Annotated[tuple[SnapshotLoss, ...], Since(19)] = ()  # that its latest read-back found
+    unread: Annotated[ReadFailure | None, Since(19)] = None  # None: its latest read-back got an answer
+    keepers: Annotated[tuple[RepositoryKeeper, ...], Since(19)] = ()  # only these get its chunks; empty: any holder
 
 
 def validate_snapshot(metadata: Metadata, spec: VolumeSnapshotSpec) -> Iterator[Violation]:

@@ -3,6 +3,7 @@
 api       tests and sets the target, and reports what it covers
 coverage  which data the target has, awaits, and does not cover
 backups   what the copy of an app consists of
+read_back the leader's loop that finds the snapshots which the bucket has lost
 saving    the leader's loop, which writes a copy after each change and once a day
 
 Volumes reach the target through their snapshot policy; see `volumes.core.schedules`.

@@ -15,7 +15,8 @@ from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import members
 from cloudless.coordinator.apps.offsite import backups, coverage
-from cloudless.coordinator.apps.offsite.state import KEY_PREFIX, SetOffsiteTarget, stored_credentials
+from cloudless.coordinator.apps.offsite.read_back import read_back_now
+from cloudless.coordinator.apps.offsite.state import KEY_PREFIX, RecordSavedApps, SetOffsiteTarget, stored_credentials
 from cloudless.coordinator.backup.upload import in_daemon_thread
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, CLUSTER_VIEWER
@@ -118,6 +119,7 @@ class Offsite(BaseHandlers):
         if before is not None:
             warnings += (_CHANGED * ("PASSWORD" in changed), shortening(backend.state, before, target))
         await backend.write_prepared(lambda state: setting(state, envelope, target, values))
+        await read_back_now(backend)
         return pb.PutOffsiteTargetResponse(
             warnings=filter(None, warnings), changed_credentials=changed if before else ()
         )
@@ -127,6 +129,16 @@ class Offsite(BaseHandlers):
     ) -> pb.DeleteOffsiteTargetResponse:
         await self._backend.write(SetOffsiteTarget())
         return pb.DeleteOffsiteTargetResponse()
+
+    async def ReadBackOffsiteTarget(
+        self, request: pb.ReadBackOffsiteTargetRequest, context: Any
+    ) -> pb.ReadBackOffsiteTargetResponse:
+        await self._backend.store.read_barrier()
+        if (protection := protection_of(self._backend.state)).offsite is not None:
+            unread = tuple(replace(each, digest="", failure="") for each in protection.saved_apps)
+            await self._backend.write(RecordSavedApps(protection.offsite.since_ms, unread))  # `saving` reads these back
+            await read_back_now(self._backend)
+        return pb.ReadBackOffsiteTargetResponse()
 
     async def GetOffsiteStatus(self, request: pb.GetOffsiteStatusRequest, context: Any) -> pb.GetOffsiteStatusResponse:
         state = self._backend.state
@@ -165,6 +177,7 @@ SERVICERS: Final = (
             # The caller's password opens the secrets of every app from then on, like a backup.
             Method("PutOffsiteTarget", CERTIFIED_ADMIN, WRITE, "PUT /v1/offsite"),
             Method("DeleteOffsiteTarget", CLUSTER_ADMIN, WRITE, "DELETE /v1/offsite"),
+            Method("ReadBackOffsiteTarget", CLUSTER_ADMIN, WRITE, "POST /v1/offsite:readBack"),
             Method("GetOffsiteStatus", CLUSTER_VIEWER, READ, "GET /v1/offsite"),
         ),
     ),

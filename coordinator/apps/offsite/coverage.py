@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from datetime import UTC, datetime
 from itertools import islice
 from typing import Final
 
@@ -13,7 +14,13 @@ from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp, protection_of
 from cloudless.coordinator.volumes.core.restore_points import has_data
 from cloudless.coordinator.volumes.core.schedules import policy_of
-from cloudless.coordinator.volumes.core.snapshots import capture_obstacle, is_usable, own_snapshots
+from cloudless.coordinator.volumes.core.snapshots import (
+    capture_obstacle,
+    flaw_of,
+    is_usable,
+    own_snapshots,
+    repository_of,
+)
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.rules.image import BUILT_REGISTRY, references_of
 from cloudless.core.storage.bucket_access import LOG_ARCHIVE
@@ -81,10 +88,17 @@ def _pending_volume(state: State, volume: PersistentVolume, target: OffsiteTarge
         if (repository := repositories.get((namespace, each.status.repository)))
         if repository.destination == target.destination
     ]
-    if any(map(is_usable, there)):
+    newest = next(filter(is_usable, reversed(there)), None)
+    flaw, unread = (flaw_of(state, newest), repository_of(state, newest).unread) if newest else ("", None)
+    if newest and not flaw and not unread:
         return None
     if failed := bool(there) and there[-1].status.phase is SnapshotPhase.FAILED:
         cause = there[-1].status.message
+    elif unread:
+        since = f"{datetime.fromtimestamp(unread.since_ms // 1000, UTC):%Y-%m-%d %H:%M} UTC"
+        cause, failed = f"its snapshots cannot be read back since {since}: {unread.cause}", True
+    elif flaw:
+        cause = f"a new snapshot is being taken, because the latest is not whole ({flaw})"
     else:
         cause = "its first snapshot is being taken" if there else capture_obstacle(state, namespace, name)
     return pb.OffsiteGap(

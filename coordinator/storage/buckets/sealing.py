@@ -98,13 +98,17 @@ async def write_sealed(backend: Backend, build: Callable[[State], Command], *, s
             await backend.store.read_barrier()
 
 
-async def internal_bucket(backend: Backend, namespace: str, name: str, node_id: str) -> tuple[str, str, bytes]:
+async def internal_bucket(
+    backend: Backend, namespace: str, name: str, node_id: str, *, is_local: bool = False
+) -> tuple[str, str, bytes]:
     """For a bucket of volume snapshots, which users cannot see: the id and secret of its access key, and its data key.
-    Creates the bucket if it does not exist. The caller has checked that the node may use it."""
+    Creates the bucket if it does not exist. The caller has checked that the node may use it. A gateway writes the
+    chunks of a local one only to its own node, which a replication factor of 1 tells it."""
     assert is_internal(name), name
     envelope, metadata = Envelope.of(backend.keyring), Metadata(name, namespace)
     if (namespace, name) not in backend.state.table(Bucket):
-        await write_sealed(backend, lambda state: put_bucket(state, envelope, metadata, BucketSpec()), suffix="/bucket")
+        spec = BucketSpec(replication_factor=1) if is_local else BucketSpec()
+        await write_sealed(backend, lambda state: put_bucket(state, envelope, metadata, spec), suffix="/bucket")
     grant = internal_grant(Bucket(metadata), node_id, write=True)
     secret = derived_secret(backend.state, envelope, grant)
     return INTERNAL_KEY_PREFIX + name, secret, data_key(backend.state, envelope, namespace, name)

@@ -15,9 +15,12 @@ from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.core.object_store import ledger_of
 from cloudless.coordinator.storage.core.storage_nodes import holders, storage_node
+from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX
 from cloudless.core.model import NodePresence
 from cloudless.core.storage.chunk_placement import Holder
-from cloudless.resources.bucket.model import COLD, REPLICATION_FACTOR, Bucket
+from cloudless.core.storage.volume_tasks import RepositoryKeeper
+from cloudless.resources.bucket.model import COLD, REPLICATION_FACTOR, Bucket, is_internal
+from cloudless.resources.volumesnapshot.model import VolumeRepository
 
 DATA_SHARDS: Final = 4
 SHARDS: Final = 6
@@ -63,6 +66,7 @@ class Member:
 class Redundancy:
     copies: int
     cold: bool = False
+    keepers: tuple[RepositoryKeeper, ...] = ()  # each of these gets a copy, and no other node; empty: any node may
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +79,8 @@ class Fleet:
         """The strictest policy of the buckets that refer to a chunk; None if they were all deleted. Only a faulty
         gateway makes two buckets share a chunk, and it must not weaken the other bucket."""
         found = [self.policies[uid] for uid in buckets if uid in self.policies]
+        if len(found) == 1:
+            return found[0]
         return Redundancy(max(each.copies for each in found), all(each.cold for each in found)) if found else None
 
     def digest(self) -> bytes:
@@ -84,7 +90,7 @@ class Fleet:
             for name, m in self.members.items()
         ]
         places = [(m.holder.stable, m.holder.zone, m.holder.machine) for m in self.members.values()]
-        policies = sorted((uid, each.copies, each.cold) for uid, each in self.policies.items())
+        policies = sorted((uid, each.copies, each.cold, *each.keepers) for uid, each in self.policies.items())
         return hashlib.blake2b(repr((members, places, policies)).encode(), digest_size=8).digest()
 
 
@@ -106,11 +112,15 @@ def fleet_of(state: State, config: RepairConfig, now_ms: int) -> Fleet:
         away = Availability.AWAY if now_ms >= since_ms + config.urgent_delay_ms else Availability.BRIEFLY_AWAY
         availability = Availability.GONE if now_ms >= gone_at_ms else away
         members[node_id] = Member(holder, availability, disk_index, since_ms, gone_at_ms)
-    policies = {
-        bucket.uid: Redundancy(bucket.spec.replication_factor or REPLICATION_FACTOR, bucket.spec.storage_class == COLD)
-        for bucket in state.table(Bucket).values()
-    }
+    policies = {bucket.uid: _redundancy(state, bucket) for bucket in state.table(Bucket).values()}
     return Fleet(members, policies, any(members[node_id].availability is not Availability.GONE for node_id in together))
+
+
+def _redundancy(state: State, bucket: Bucket) -> Redundancy:
+    namespace, name, spec = bucket.metadata.namespace, bucket.metadata.name, bucket.spec
+    repository = state.table(VolumeRepository).get((namespace, name.removeprefix(BUCKET_PREFIX)))
+    keepers = repository.keepers if repository is not None and is_internal(name) else ()
+    return Redundancy(spec.replication_factor or REPLICATION_FACTOR, spec.storage_class == COLD, keepers)
 
 
 def basis_of(state: State, fleet: Fleet) -> bytes:

@@ -97,6 +97,8 @@ def plan(
         stale = [copy for copy in rows.online if not _fresh(copy, now_ms) and copy.node_id not in failed]
         if checks := tuple((copy.node_id, copy.position) for copy in stale if _works(fleet.members[copy.node_id])):
             return Plan(REPAIR, checks, urgent=survives(rows.near) < 1)
+    if policy.keepers:
+        return _for_keepers(chunk, rows, policy, fleet, now_ms, failed)
     # The last copy of a bucket that wants only one is no emergency, unless its node is leaving.
     urgent = survives(rows.near) < 1 and (policy.copies > 1 or not _whole(rows.staying))
     free = [m for m in fleet.members.values() if m.takes_chunks]
@@ -145,6 +147,21 @@ class _Rows:
         self.online = where(lambda member: member.online)
         self.near = where(lambda member: member.availability <= Availability.BRIEFLY_AWAY)
         self.staying = where(lambda member: member.stays)
+
+
+def _for_keepers(
+    chunk: bytes, rows: _Rows, policy: Redundancy, fleet: Fleet, now_ms: int, failed: Collection[str]
+) -> Plan:
+    """Gives each keeper a copy while it is present, and removes those of other nodes. No copy is urgent, so none
+    crosses a metered link."""
+    holding, names = {copy.node_id for copy in rows.valid}, {each.node_id for each in policy.keepers}
+    lacking = (fleet.members.get(each.node_id) for each in policy.keepers if not each.full)
+    able = (each.holder for each in lacking if each is not None and each.takes_chunks and not each.holder.metered)
+    ensure = tuple((each.node_id, WHOLE) for each in able if each.node_id not in (*holding, *failed))
+    if ensure and any(not fleet.members[copy.node_id].holder.metered for copy in rows.online):
+        return Plan(REPAIR, ensure)
+    keep = [copy for copy in rows.online if copy.node_id in names]
+    return (_trim(chunk, rows, keep, len(keep), fleet, now_ms, failed) if keep else None) or Plan()
 
 
 def _trim(

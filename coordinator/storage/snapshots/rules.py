@@ -98,6 +98,13 @@ def password_changed(last: BucketSnapshots, secret: str) -> BucketSnapshots:
     return replace(last, latest="", taken_at_ms=0, requested=True, failures=last.failures + 1, message=message)
 
 
+def lost(last: BucketSnapshots, lacking: str) -> BucketSnapshots:
+    """The bucket counts as without a snapshot, and as failing, until it has a new one that reuses nothing."""
+    message = f"snapshot {last.latest} is lost: {lacking} is missing or was altered at its destination"
+    last = replace(last, latest="", taken_at_ms=0, floor_id=last.id + 1, unread_since_ms=0)
+    return replace(last, requested=True, failures=last.failures + 1, message=message)
+
+
 def reported(bucket: Bucket, node_id: str, report: pb.ReportBucketSnapshotRequest, *, now_ms: int) -> BucketSnapshots:
     """Raises NotFound (TaskNotAssigned)."""
     last, stage = bucket.current_snapshots(), report.stage

@@ -17,10 +17,18 @@ from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import PAUSED, UNDECIDED
-from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
+from cloudless.resources.volumesnapshot.model import (
+    SnapshotLoss,
+    SnapshotPhase,
+    SnapshotTrigger,
+    VolumeRepository,
+    VolumeSnapshot,
+)
 
 SNAPSHOTS: Final = Table(kind="volumesnapshot", record=VolumeSnapshot, field="volume_snapshots", since=10)
 REPOSITORIES: Final = Table(kind="volumerepository", record=VolumeRepository, field="volume_repositories", since=10)
+READ_BACK_SCHEMA: Final = 19  # repositories with losses or keepers, and test restores
+_NO_REPOSITORY: Final = VolumeRepository()
 
 
 @remembered
@@ -79,22 +87,51 @@ def is_usable(snapshot: VolumeSnapshot) -> bool:
     return status.phase is SnapshotPhase.READY and not snapshot.deleting and status.trigger is not SnapshotTrigger.MOVE
 
 
+def repository_of(state: State, snapshot: VolumeSnapshot) -> VolumeRepository:
+    """Returns an empty record for a snapshot that has no repository."""
+    return state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository), _NO_REPOSITORY)
+
+
+def loss_of(state: State, snapshot: VolumeSnapshot) -> SnapshotLoss | None:
+    losses = repository_of(state, snapshot).losses
+    return next((each for each in losses if each.snapshot_id == snapshot.status.id), None)
+
+
+def held_by(state: State, snapshot: VolumeSnapshot) -> tuple[str, ...]:
+    """Returns the keepers of its repository that have all of its chunks. Its own node has them from the start."""
+    status, keepers = snapshot.status, repository_of(state, snapshot).keepers
+    whole = (each.node_id for each in keepers if each.snapshot_id >= status.id or each.node_id == status.node_id)
+    return tuple(each for each in whole if each in state.nodes)
+
+
+def flaw_of(state: State, snapshot: VolumeSnapshot) -> str:
+    """Returns why a ready snapshot cannot be restored in full, or an empty string if no such cause is known."""
+    repository = repository_of(state, snapshot)
+    if (loss := loss_of(state, snapshot)) is not None:
+        return f"lost: {loss.object} {'was altered in' if loss.altered else 'is missing or incomplete in'} its bucket"
+    if repository.keepers and not held_by(state, snapshot):
+        return "lost: no node has all of its data"
+    if repository.check is not None and repository.check.damaged:
+        return "may be damaged: a restore check of its repository has failed"
+    is_named = repository.check is not None and snapshot.metadata.name in repository.check.damaged_snapshots
+    return "damaged: a restore check could not read all of its files" if is_named else ""
+
+
 def is_restorable(state: State, snapshot: VolumeSnapshot) -> bool:
     """Returns whether the snapshot is ready, and not known to be lost or damaged."""
-    repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
-    if repository is None or repository.stranded or not is_usable(snapshot):
-        return False
-    check = repository.check
-    return check is None or not (check.damaged or snapshot.metadata.name in check.damaged_snapshots)
+    return is_usable(snapshot) and not repository_of(state, snapshot).stranded and not flaw_of(state, snapshot)
 
 
 def restored_at_ms(state: State, snapshot: VolumeSnapshot) -> int:
     """Returns when this snapshot last passed a test restore, or 0 if it never has."""
-    repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
-    check = repository.check if repository else None
-    if check is None or check.node_id or check.failure or check.snapshot != snapshot.metadata.name:
-        return 0
-    return check.finished_at_ms
+    return snapshot.status.restored.at_ms if snapshot.status.restored else 0
+
+
+def _is_at_hand(state: State, snapshot: VolumeSnapshot) -> bool:
+    """Returns False if its bucket has lost it, or if only the node that took it has it, and that node is away."""
+    if not repository_of(state, snapshot).keepers:
+        return loss_of(state, snapshot) is None
+    return any(each != snapshot.status.node_id or state.is_ready(each) for each in held_by(state, snapshot))
 
 
 def history_of(volume: PersistentVolume) -> str:
@@ -103,13 +140,15 @@ def history_of(volume: PersistentVolume) -> str:
 
 def latest_snapshot(state: State, volume: PersistentVolume, *, before: int = 2**63) -> VolumeSnapshot | None:
     """The newest snapshot that the volume's present contents descend from. A restore leaves later ones behind.
-    `before` is a log index at which it must have been ready."""
+    Lost ones are skipped. `before` is a log index at which it must have been ready."""
     for each in reversed(own_snapshots(state, volume)):
-        if is_usable(each) and each.status.history == history_of(volume) and each.revision < before:
+        descends = each.status.history == history_of(volume)
+        if is_usable(each) and descends and each.revision < before and _is_at_hand(state, each):
             return each
     fill = volume.status.fill
     base = fill and state.table(VolumeSnapshot).get((volume.metadata.namespace, fill.snapshot))
-    return base if fill and base and is_usable(base) and base.status.id == fill.snapshot_id else None
+    is_base = fill and base and is_usable(base) and base.status.id == fill.snapshot_id
+    return base if base and is_base and _is_at_hand(state, base) else None
 
 
 def origin_of(state: State, namespace: str, snapshot: str) -> str:

@@ -21,7 +21,7 @@ from cloudless.coordinator.volumes.core.schedules import followed_by, is_default
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent import files_api
 from cloudless.coordinator.volumes.persistent.state import TABLE, DeleteVolume, PutVolume
-from cloudless.coordinator.volumes.snapshots import default_snapshots, mounts
+from cloudless.coordinator.volumes.snapshots import default_snapshots, keepers, mounts
 from cloudless.coordinator.volumes.snapshots.plan_standbys import default_obstacle
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
@@ -86,7 +86,7 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
 
     def with_status(self, state: State, record: PersistentVolume) -> PersistentVolume:
         volume = shown(state, record)
-        status = replace(volume.status, check=check_of(state, record))
+        status = replace(volume.status, check=check_of(state, record), keepers=keepers.others(state, record))
         policy = policy_of(state, record)
         if (schedule := followed_by(state, record)) is not None:
             days = default_snapshots.kept_days(state, record) if schedule.metadata.name == DEFAULT else 0

@@ -3,5 +3,6 @@
 `commands` declares the log entries. `state` registers them; `captures`, `results`, `rounds` and `transfers` apply them.
 `plan_snapshots`, `plan_standbys` and `plan_transfers` decide the next entry, by `rules` and `targets`, and `controller`
 runs them on the leader. `api` and `transfer_api` serve users, and `task_api` serves nodes. `mounts` finds all that use
-a volume, and `key_holders` the nodes that their rules trust with its snapshots.
+a volume, and `key_holders` the nodes that their rules trust with its snapshots. `losses` records what a
+bucket has lost, and `keepers` places the snapshots of a fabric with one stable machine (ADR 0113).
 """

@@ -8,14 +8,14 @@ from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.kind import KindHandlers
-from cloudless.coordinator.volumes.core.checks import is_damaged
-from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, capture_obstacle
+from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, capture_obstacle, flaw_of, held_by
 from cloudless.coordinator.volumes.snapshots import files_api, import_api, scrub_api, task_api, transfer_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
 from cloudless.coordinator.volumes.snapshots.passwords import password_note
 from cloudless.core.replacing import replace
 from cloudless.errors import NotFound
 from cloudless.resources.volumesnapshot.model import (
+    DATA_LOST,
     SnapshotPhase,
     VolumeRepository,
     VolumeSnapshot,
@@ -48,10 +48,12 @@ class VolumeSnapshots(KindHandlers[VolumeSnapshot, VolumeSnapshotSpec]):
                 else ("fabric",)
             )
             status = replace(status, location="/".join(part.strip("/") for part in parts if part))
-            if status.phase is SnapshotPhase.READY and is_damaged(repository):
-                status = replace(status, message="may be damaged: a restore check of its repository has failed")
             if status.phase is SnapshotPhase.READY and (note := password_note(state, repository)):
                 status = replace(status, message=note, reason="PasswordChanged")
+            if status.phase is SnapshotPhase.READY:
+                status = replace(status, unread=repository.unread, held_by=held_by(state, record))
+                if flaw := flaw_of(state, record):
+                    status = replace(status, message=flaw, reason=DATA_LOST)
             status = replace(status, location_warning=repository.warning)
         return replace(record, status=status)
 

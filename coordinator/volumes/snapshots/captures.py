@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import count
 from typing import Final
 
+from cloudless.backups.repository.repository import ROOTS
 from cloudless.coordinator.access.core.quotas.limits import count_excess, snapshot_excess
 from cloudless.coordinator.access.core.quotas.pools import share_excess
 from cloudless.coordinator.access.core.quotas.writes import REASON
@@ -34,9 +35,11 @@ from cloudless.coordinator.volumes.core.snapshots import (
     stored_in,
 )
 from cloudless.coordinator.volumes.snapshots import commands as c
+from cloudless.coordinator.volumes.snapshots import keepers
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
+from cloudless.core.storage.volume_tasks import RepositoryKeeper
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
 from cloudless.resources.snapshotschedule.model import DEFAULT, TAKEN_BY, is_default
 from cloudless.resources.volume.model import PersistentVolume
@@ -162,7 +165,7 @@ def pending(
 
 def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume) -> None:
     """Stores the snapshot as being captured by the volume's node."""
-    repository = _repository(t, volume)
+    repository = _repository(t, volume, is_local=keepers.begins_locally(t.state, volume, snapshot))
     t.put(REPOSITORIES, replace(repository, writer=volume.status.node_id))
     ready = [s for s in stored_in(t.state, repository.metadata.name) if s.status.phase is SnapshotPhase.READY]
     status = replace(
@@ -213,7 +216,7 @@ def free_name(taken: Container[Key], volume: Key, suffix: str) -> Metadata:
     return Metadata(next(name for name in names if (namespace, name) not in taken), namespace)
 
 
-def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
+def _repository(t: Transition, volume: PersistentVolume, *, is_local: bool) -> VolumeRepository:
     """The repository of earlier snapshots at the volume's current destination; a new one if there is none to use."""
     namespace, name = table.TABLE.key(volume)
     destination = policy_of(t.state, volume).destination
@@ -222,11 +225,14 @@ def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
         repository = t.state.table(VolumeRepository).get((namespace, earlier.status.repository))
         if repository is None or is_damaged(repository) or (seals and is_sealed(repository, t.index)):
             continue
-        if repository.destination == destination and not repository.stranded:
+        if any(each.altered or each.object.startswith(ROOTS) for each in repository.losses):
+            continue  # a capture would reuse an altered pack, and a prune needs every root
+        if repository.destination == destination and not repository.stranded and bool(repository.keepers) == is_local:
             return repository
     seed = "/".join((t.state.trust_domain, "repository", str(t.index), str(t.now_ms), namespace, name))
     metadata = Metadata(hashlib.sha256(seed.encode()).hexdigest()[:32], namespace)
-    return VolumeRepository(metadata, destination, known_at=t.index if seals else 0)
+    own = (RepositoryKeeper(volume.status.node_id),) if is_local else ()
+    return VolumeRepository(metadata, destination, known_at=t.index if seals else 0, keepers=own)
 
 
 def _release_data(t: Transition, snapshot: VolumeSnapshot) -> None:

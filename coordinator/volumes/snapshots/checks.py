@@ -20,7 +20,13 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadli
 from cloudless.core.model import NodeState, Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
-from cloudless.core.storage.volume_tasks import CHECK_FEATURE, SnapshotCheck, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import (
+    CHECK_FEATURE,
+    RestoreTest,
+    SnapshotCheck,
+    VolumeTaskState,
+    VolumeTaskStatus,
+)
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, is_external
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 from cloudless.wording import counted
@@ -103,8 +109,13 @@ def record_check(t: Transition, repository: VolumeRepository, status: VolumeTask
         check = replace(
             check, count=check.count + (not failed), repaired=status.repaired, damaged_snapshots=tuple(names)
         )
-    t.put(REPOSITORIES, replace(repository, check=check))
     snapshot = t.state.table(VolumeSnapshot)[repository.metadata.namespace, name]
+    if status.restored_percent and not failed:
+        check = replace(check, restored=RestoreTest(t.now_ms, status.restored_percent))
+        tested = replace(snapshot, status=replace(snapshot.status, restored=check.restored))
+        # Without a new revision, which tells since when a snapshot is ready.
+        t.rewrite(SNAPSHOTS, t.state.table(VolumeSnapshot).set(SNAPSHOTS.key(snapshot), tested))
+    t.put(REPOSITORIES, replace(repository, check=check))
     if failed:
         captures.emit(t, snapshot, "check_failed", check.failure, Severity.WARNING)
     elif new := [each for each in check.damaged_snapshots if each not in repository.check.damaged_snapshots]:

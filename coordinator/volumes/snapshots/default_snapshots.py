@@ -9,13 +9,13 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.storage.core.storage_nodes import STARTING, holders
-from cloudless.coordinator.volumes.core.inventory import disk_room_bytes, grouped, is_available
-from cloudless.coordinator.volumes.core.protection import DISK_MARGIN_BYTES, KEEP_DAYS, offsite_for
+from cloudless.coordinator.volumes.core.inventory import grouped, is_available
+from cloudless.coordinator.volumes.core.protection import KEEP_DAYS, offsite_for
 from cloudless.coordinator.volumes.core.restore_points import kept_of_day
 from cloudless.coordinator.volumes.core.schedules import is_default_local, policy_of
-from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, snapshots_of
+from cloudless.coordinator.volumes.core.snapshots import is_restorable, latest_snapshot, snapshots_of
 from cloudless.coordinator.volumes.core.standbys import latest_standby
-from cloudless.coordinator.volumes.snapshots import mounts
+from cloudless.coordinator.volumes.snapshots import keepers, mounts
 from cloudless.coordinator.volumes.snapshots.captures import SNAPSHOTS_MAX
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.scheduler.volumes import broken_rule
@@ -28,29 +28,22 @@ from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeReposi
 RECHECK_MS: Final = 60_000  # of the holders, whose changes do not mark the volume
 _DAY_MS: Final = 86_400_000
 _COPIES: Final = 3  # of a chunk
-# Shares of a holder's capacity: below which snapshots are taken, and from which the older ones and then all give way.
-_TAKEN_PERCENT, _THINNED_PERCENT, _DELETED_PERCENT = 70, 80, 90
 _NO_SPACE: Final = "the object store is running out of space"
 
 
 def obstacle(state: State, volume: PersistentVolume) -> str:
     """Why no default snapshot of the volume is taken now; empty if one may be.
 
-    The standby shows that the data may leave its node. Any holder can get chunks, so all must be permitted."""
-    if latest_standby(state, volume) is None:
+    The standby shows that the data may leave its node. Any holder can get chunks, so all must be permitted. Local
+    snapshots need neither, because only their keepers get them."""
+    is_local = keepers.is_alone(state, volume)
+    if not is_local and latest_standby(state, volume) is None:
         return AWAITS_STANDBY
     if len(state.table(VolumeSnapshot)) >= SNAPSHOTS_MAX // 2:
         return f"the fabric has half of its limit of {SNAPSHOTS_MAX} snapshots"
-    namespace, members = volume.metadata.namespace, _members(state)
-    if len(members) < 2:
-        return "fewer than two nodes lend disk space for objects"
-    users = mounts.governing(state, namespace, volume.metadata.name)
-    for node_id in dict.fromkeys((volume.status.node_id, *(each.node_id for each in members))):
-        node = state.nodes.get(node_id)
-        if node is not None and node.device.metered:
-            return f"node {node_id} is on a metered link"
-        if node is not None and node_id != volume.status.node_id and (why := broken_rule(node, namespace, users)):
-            return f"node {node_id} holds objects, and {why}"
+    namespace, members = volume.metadata.namespace, _members(state, volume)
+    if why := "" if is_local else _spreading_obstacle(state, volume, members):
+        return why
     if sum(each.takes_chunks or each.refusing == STARTING for each in members) < write_quorum(_COPIES, members):
         return "too few holders of the object store take new data"
     volumes = state.table(PersistentVolume)
@@ -58,8 +51,22 @@ def obstacle(state: State, volume: PersistentVolume) -> str:
     if latest_snapshot(state, volume) is None:
         first.add((namespace, volume.metadata.name))
     more_bytes = sum(volumes[key].status.used_bytes for key in first)
-    has_room = _has_room(state, _TAKEN_PERCENT, margin_bytes=2 * DISK_MARGIN_BYTES, more_bytes=more_bytes)
+    has_room = _has_room(state, volume, keepers.TAKING, more_bytes=more_bytes)
     return "" if has_room else "the object store has too little free space"
+
+
+def _spreading_obstacle(state: State, volume: PersistentVolume, members: Sequence[Holder]) -> str:
+    if len(members) < 2:
+        return "fewer than two nodes lend disk space for objects"
+    namespace = volume.metadata.namespace
+    users = mounts.governing(state, namespace, volume.metadata.name)
+    for node_id in dict.fromkeys((volume.status.node_id, *(each.node_id for each in members))):
+        node = state.nodes.get(node_id)
+        if node is not None and node.device.metered:
+            return f"node {node_id} is on a metered link"
+        if node is not None and node_id != volume.status.node_id and (why := broken_rule(node, namespace, users)):
+            return f"node {node_id} holds objects, and {why}"
+    return ""
 
 
 def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[VolumeSnapshot, str]]:
@@ -79,11 +86,11 @@ def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[Vol
     deadlines.passed(deadlines.now_ms + RECHECK_MS)
     if not policy_of(state, volume).schedule:
         doomed, why = own, "default protection no longer covers it"
-    elif not _has_room(state, _DELETED_PERCENT, margin_bytes=DISK_MARGIN_BYTES):
+    elif not _has_room(state, volume, keepers.KEEPING_ONE):
         doomed, why = own, _NO_SPACE
-    elif not _has_room(state, _THINNED_PERCENT, margin_bytes=DISK_MARGIN_BYTES):
+    elif not _has_room(state, volume, keepers.KEEPING_ALL):
         ready = [each for each in own if each.status.phase is SnapshotPhase.READY]
-        doomed, why = ready[:-1], _NO_SPACE
+        doomed, why = [each for each in ready[:-1] if each not in keepers.newest_held(state, ready)], _NO_SPACE
     elif not is_default_local(state, volume):  # another schedule has taken over
         latest, oldest_ms = latest_snapshot(state, volume), deadlines.now_ms - DEFAULT_DAYS * _DAY_MS
         doomed, why = [each for each in own if each != latest and each.status.started_at_ms < oldest_ms], ""
@@ -94,9 +101,13 @@ def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[Vol
 
 
 def daily(state: State, volume: PersistentVolume, ready: Sequence[VolumeSnapshot]) -> list[VolumeSnapshot]:
-    """Those of a default schedule that stay beside the newest: one of each of the last days that have one."""
-    days = grouped((each.status.started_at_ms // _DAY_MS, each) for each in ready if is_default(each))
-    return [kept_of_day(state, of_day) for of_day in list(days.values())[-kept_days(state, volume) :]]
+    """Those of a default schedule that stay beside the newest: one of each of the last days that have one, another
+    if that is lost, and the newest that each keeper has."""
+    kept = keepers.newest_held(state, ready)
+    for candidates in (ready, [each for each in ready if is_restorable(state, each)]):
+        days = grouped((each.status.started_at_ms // _DAY_MS, each) for each in candidates if is_default(each))
+        kept += [kept_of_day(state, of_day) for of_day in list(days.values())[-kept_days(state, volume) :]]
+    return kept
 
 
 def kept_days(state: State, volume: PersistentVolume) -> int:
@@ -104,21 +115,17 @@ def kept_days(state: State, volume: PersistentVolume) -> int:
     return (target.keep_days or KEEP_DAYS) if target else DEFAULT_DAYS
 
 
-def _members(state: State) -> list[Holder]:
-    return [each for each in holders(state).values() if each.capacity_bytes and not each.gone and not each.draining]
+def _members(state: State, volume: PersistentVolume) -> list[Holder]:
+    """Returns the holders to which the volume's snapshots are written."""
+    members = [each for each in holders(state).values() if each.capacity_bytes and not each.gone and not each.draining]
+    is_local = keepers.is_alone(state, volume)
+    return [each for each in members if each.node_id == volume.status.node_id or not is_local]
 
 
-def _has_room(state: State, percent: int, *, margin_bytes: int, more_bytes: int = 0) -> bool:
-    """Whether enough holders for all copies stay below this share of their capacity, and off their disk's margin."""
-
-    def has_room(holder: Holder) -> bool:
-        room_bytes = disk_room_bytes(state.nodes[holder.node_id])
-        if room_bytes is not None and room_bytes - more_bytes < margin_bytes:
-            return False
-        return holder.refusing == STARTING or (holder.used_bytes + more_bytes) * 100 < holder.capacity_bytes * percent
-
-    members = _members(state)
-    return sum(map(has_room, members)) >= min(_COPIES, len(members))
+def _has_room(state: State, volume: PersistentVolume, limit: keepers.Limit, *, more_bytes: int = 0) -> bool:
+    """Returns whether enough holders for all copies stay below the limit."""
+    members = _members(state, volume)
+    return sum(keepers.has_room(state, each, limit, more_bytes) for each in members) >= min(_COPIES, len(members))
 
 
 @remembered

@@ -33,6 +33,7 @@ from cloudless.coordinator.volumes.snapshots import default_snapshots, key_holde
 from cloudless.coordinator.volumes.snapshots.captures import failed_schedule
 from cloudless.coordinator.volumes.snapshots.checks import plan_check
 from cloudless.coordinator.volumes.snapshots.leases import plan_lease
+from cloudless.coordinator.volumes.snapshots.losses import lacks_root
 from cloudless.coordinator.volumes.snapshots.scrubs import plan_scrub
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS, Deadlines
 from cloudless.core.model import NodeState
@@ -204,8 +205,8 @@ def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Co
     if repository.destination is None and not stored_in(state, key[1]):
         yield c.PruneVolumeRepository(*key)
         return
-    if repository.stranded and stored_in(state, key[1]):  # no node can read which data they need
-        return
+    if lacks_root(state, repository) or (repository.stranded and stored_in(state, key[1])):
+        return  # no node can read which data they need
     trusted = key_holders.pruners(state, repository)
     ready = [each for each in trusted if state.nodes[each].state is NodeState.READY]
     if repository.pruner in ready:

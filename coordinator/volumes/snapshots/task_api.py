@@ -23,7 +23,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.buckets.sealing import internal_bucket
-from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES
+from cloudless.coordinator.volumes.core.snapshots import READ_BACK_SCHEMA, REPOSITORIES
 from cloudless.coordinator.volumes.core.standbys import is_standby, round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
 from cloudless.coordinator.volumes.snapshots import key_holders, passwords, results, scrubs
@@ -53,6 +53,7 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         root=status.root[:128],
         reason=status.reason[: results.LABEL_MAX],
         message=status.message[: results.MESSAGE_MAX],
+        restored_percent=max(0, min(status.restored_percent, 100)) if level(state) >= READ_BACK_SCHEMA else 0,
         damaged_paths=tuple(each[-PATH_LENGTH_MAX:] for each in status.damaged_paths[:PATHS_MAX]),
     )
     if level(state) >= REVISIONS_SCHEMA:
@@ -134,7 +135,9 @@ async def opened(backend: Backend, repository: VolumeRepository, node_id: str) -
         response = await asyncio.to_thread(destinations.opened, to, repository.imported_from or name, values)
         response.first_versions = repository.include_deleted
         return response
-    key_id, secret, data_key = await internal_bucket(backend, namespace, BUCKET_PREFIX + name, node_id)
+    key_id, secret, data_key = await internal_bucket(
+        backend, namespace, BUCKET_PREFIX + name, node_id, is_local=bool(repository.keepers)
+    )
     return pb.OpenVolumeTaskResponse(
         repository_key=hmac.digest(data_key, b"cloudless volume repository v1", "sha256"),
         region=_REGION,

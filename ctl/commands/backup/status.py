@@ -30,7 +30,8 @@ def status(
 
     It lists the control plane, and the volumes and buckets of every namespace that you may see, or of the one given
     with -n. External data has a copy outside the fabric. InFabric data survives the loss of any one machine.
-    Unprotected data does not. CHECKED is the time since a sample of the snapshots was last restored and compared.
+    Unprotected data does not. CHECKED is the time since a snapshot last passed a test restore. A percentage means that
+    only this part of it was restored.
 
     Host paths that workloads can write, and data in the directories of containers, have no copies, and are listed too.
 
@@ -78,10 +79,17 @@ def _data_rows(data: pb.ProtectedData, now_ms: int) -> Iterator[tuple[str, ...]]
     if data.kind == "volume" and not data.size_bytes:  # nodes do not measure a directory or a share
         size = "unknown"
     checked = age(data.checked_at_ms, now_ms) if data.checked_at_ms else "-"
+    if data.checked_at_ms and data.checked_percent < 100:
+        checked += f" ({data.checked_percent}%)" if data.checked_percent else " (sample)"
     first = (_title(data), data.protection, data.location, size, data.schedule or "-", checked)
-    copies = [(f"{each.kind}: {each.place}", age(each.current_at_ms, now_ms)) for each in data.copies]
+    copies = [(_copy_title(each, now_ms), age(each.current_at_ms, now_ms)) for each in data.copies]
     for cells, copy in zip_longest([first], copies or [("-", "-")], fillvalue=(" ",) * len(first)):
         yield *cells, *copy
+
+
+def _copy_title(copy: pb.DataCopy, now_ms: int) -> str:
+    away = f" (unreachable for {age(copy.unreachable_since_ms, now_ms)})" if copy.unreachable_since_ms else ""
+    return f"{copy.kind}: {copy.place}{away}"
 
 
 def _machine_rows(answer: pb.GetBackupStatusResponse) -> Iterator[tuple[str, str, str]]:

@@ -17,7 +17,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import external
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.progress import Progress
-from cloudless.errors import DeadlineExceeded, FailedPrecondition
+from cloudless.errors import DeadlineExceeded, FailedPrecondition, PermissionDenied
 from cloudless.wording import counted
 
 _TEST_MS: Final = 300_000  # an endpoint that does not answer takes its time to fail
@@ -86,6 +86,8 @@ def target(
         rpc.DeleteOffsiteTarget(app.client, pb.DeleteOffsiteTargetRequest())
         app.note("note: nothing was deleted, but scheduled snapshots in the bucket expire as newer ones are taken")
     changes = _set(app, given) if given != _Flags() else []
+    if wait and given == _Flags():  # setting the target reads it back too
+        _read_back(app)
     status = _copied(app, timeout_ms) if wait else rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest())
     data = formats.plain(status) | {"changes": changes}
     formats.print_result(app, format, data, *map(table.safe, (*changes, *_lines(status))))
@@ -136,6 +138,13 @@ def _settings(target: pb.OffsiteTarget) -> dict[str, str]:
         "schedule": target.schedule or _SCHEDULE,
         "retention": counted(target.keep_days or _KEEP_DAYS, "day"),
     }
+
+
+def _read_back(app: App) -> None:
+    try:
+        rpc.ReadBackOffsiteTarget(app.client, pb.ReadBackOffsiteTargetRequest(), timeout_ms=_TEST_MS)
+    except (PermissionDenied, FailedPrecondition) as error:  # a viewer, or an older coordinator
+        app.note(f"note: the bucket was not read back now, so a recent loss may not show: {error.message}")
 
 
 def _copied(app: App, timeout_ms: int) -> pb.GetOffsiteStatusResponse:

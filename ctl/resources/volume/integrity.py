@@ -25,7 +25,12 @@ def scrub_result(status: Any) -> str:
 def check_result(check: Any) -> str:
     if check.failure:
         return str(check.failure)
-    text = f"restored {rough_bytes(check.size_bytes)}, and compared {counted(check.files, 'unchanged file')}"
+    percent = check.restored.percent if check.restored.at_ms == check.finished_at_ms else 0
+    text = f"read {rough_bytes(check.size_bytes)}, and compared {counted(check.files, 'unchanged file')}; "
+    if percent:
+        text += f"restored {'all' if percent == 100 else f'{percent}%'} of the latest into scratch space"
+    else:
+        text += "no test restore, which needs free disk space and a current agent on the node"
     text += f"; mended {counted(check.repaired, 'damaged chunk')}" if check.repaired else ""
     return text + (f"; damaged: {', '.join(check.damaged_snapshots)}" if check.damaged_snapshots else "")
 

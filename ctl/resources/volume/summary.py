@@ -89,4 +89,5 @@ def _copies(volume: Any) -> Iterator[str]:
         yield "a standby (not placed yet)"
     when = "hourly" if status.schedule == DEFAULT and policy.schedule.endswith(" * * * *") else policy.schedule
     if policy.schedule and status.snapshot_obstacle in ("", AWAITS_STANDBY):
-        yield f"{when} {'off-site ' * bool(policy.destination.endpoint)}snapshots"
+        copied = f", copied to {listed([each.node_id for each in status.keepers])}" if status.keepers else ""
+        yield f"{when} {'off-site ' * bool(policy.destination.endpoint)}snapshots{copied}"

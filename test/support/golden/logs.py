@@ -91,6 +91,7 @@ from cloudless.testing.golden import node_releases as golden_node_releases
 from cloudless.testing.golden import notification_channels as golden_notification_channels
 from cloudless.testing.golden import objects as golden_objects
 from cloudless.testing.golden import public_buckets as golden_public_buckets
+from cloudless.testing.golden import read_back as golden_read_back
 from cloudless.testing.golden import recovery_key as golden_recovery_key
 from cloudless.testing.golden import releases as golden_releases
 from cloudless.testing.golden import repair as golden_repair
@@ -234,6 +235,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "schema_17": lambda: _encoded(golden_schema_17.commands()),
     "schema_18": lambda: _encoded(golden_schema_18.commands()),
     "schema_19": lambda: _encoded(golden_schema_19.commands()),
+    "read_back": lambda: _encoded(golden_read_back.commands()),
     "default_standbys": lambda: _encoded(golden_default_standbys.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},
 }

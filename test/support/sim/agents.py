@@ -28,7 +28,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ResourceAmounts
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.core.storage.storage_node import HOLDER_FEATURE
-from cloudless.core.storage.volume_tasks import CHECK_FEATURE, SYNC_FEATURE
+from cloudless.core.storage.volume_tasks import CHECK_FEATURE, LOCAL_FEATURE, SYNC_FEATURE
 from cloudless.core.storage.volume_tasks import FEATURE as SNAPSHOTS
 from cloudless.resources.volume.thin import FEATURE as THIN
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
@@ -300,7 +300,7 @@ class SimAgent(Host):
         if self.capacity is ROOMY or self.identity[-1:] in "13579":  # the other devices simulate older agents
             names += (THIN,)
         if self.world.profile.defaults:
-            names += (HOLDER_FEATURE,)
+            names += (HOLDER_FEATURE, LOCAL_FEATURE)
         if self.world.profile.checks:
             names += (CHECK_FEATURE,)
         if self.world.profile.standbys and (self.capacity is ROOMY or self.identity[-1:] != "3"):

@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 import random
 import time
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from pathlib import Path
 
 import pytest
 
-from cloudless.agent.snapshots import check, checksums, repair
+from cloudless.agent.snapshots import check, checksums, repair, restore, scratch, scratch_space
 from cloudless.agent.snapshots.file_cache import CACHE_FILE
 from cloudless.backups.repository import repository
 from cloudless.backups.repository.repository import Repository
-from cloudless.errors import Corrupt
+from cloudless.errors import Corrupt, FailedPrecondition
 from cloudless.testing.storage.disk_faults import damaged, examined, rot, scrub
 from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, new_volume, volume_store
 
@@ -124,3 +124,39 @@ def test_a_changed_password_fails_the_check_and_a_restore_names_it(data: Path) -
         with pytest.raises(Corrupt, match="another password") as raised:
             action(taken, data)
         assert (raised.value.reason, "PASSWORD" in raised.value.remedy) == (reason, True)
+
+
+def test_it_restores_the_whole_snapshot_once_and_leaves_nothing(data: Path) -> None:
+    (data / "link").symlink_to("same")
+    (data / "second name").hardlink_to(data / "same")
+    snapshots = Snapshots()
+    snapshots.check(snapshots.take(data), data)
+    assert (snapshots.progress.restored_percent, snapshots.objects.read_bytes // MIB) == (100, 4)
+    assert not (data.parent.parent / scratch_space.DIRECTORY).exists()
+
+
+@pytest.mark.parametrize(("spare_bytes", "percents"), [(4 * MIB, range(25, 51)), (0, [0]), (-MIB, [0])])
+def test_it_restores_what_half_of_the_free_space_holds_and_still_reads_the_rest(
+    data: Path, monkeypatch: pytest.MonkeyPatch, spare_bytes: int, percents: Container[int]
+) -> None:
+    monkeypatch.setattr(scratch, "spare_bytes", lambda work: spare_bytes)
+    snapshots = Snapshots()
+    snapshots.check(snapshots.take(data), data)
+    assert snapshots.progress.restored_percent in percents
+    assert snapshots.progress.size_bytes == 4 * MIB
+
+
+def test_it_gives_up_when_others_take_the_space(data: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scratch, "PACK_BYTES", MIB)
+    monkeypatch.setattr(scratch, "spare_bytes", lambda work: -1 if (work / scratch.DIRECTORY).exists() else 2**30)
+    snapshots = Snapshots()
+    with pytest.raises(FailedPrecondition, match="No space left"):
+        snapshots.check(snapshots.take(data), data)
+    assert not (data.parent.parent / scratch_space.DIRECTORY).exists()
+
+
+def test_a_restore_that_writes_other_bytes_fails_it(data: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restore, "write_all", lambda file, data, offset: None)
+    snapshots = Snapshots()
+    with pytest.raises(FailedPrecondition, match="restored /deleted differs"):
+        snapshots.check(snapshots.take(data), data)

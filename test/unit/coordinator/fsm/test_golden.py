@@ -100,7 +100,8 @@ def test_every_declared_field_is_set_in_a_golden_log():
     found |= {name for name in declared if name.startswith("StandbyStatus.") and "message" not in name}  # never stored
     found |= {
         "SnapshotSchedule.volumes",
-        "VolumeSnapshotStatus.location_warning",
+        *(f"VolumeSnapshotStatus.{name}" for name in ("location_warning", "unread", "held_by")),
+        "VolumeStatus.keepers",
         *(f"VolumeStatus.{name}" for name in ("schedule", "snapshots", "check", "snapshot_obstacle", "snapshot_days")),
     }
     for log in LOGS.values():

@@ -106,6 +106,12 @@ VOLUMES = {
     "no copy": (volume(), [], ALL_ON_B),
     "a snapshot": (volume(), [snapshot(DAY), snapshot()], (FABRIC, {"b": HOUR, "all": None})),
     "an older external one": (volume(), [snapshot(DAY, OUTSIDE), snapshot()], (EXTERNAL, {"b": HOUR, "all": DAY})),
+    "a local snapshot": (volume(), [snapshot(held_by=["b"])], ALL_ON_B),
+    "an older one on a laptop": (
+        volume(),
+        [snapshot(DAY, held_by=["b", "c"]), snapshot(held_by=["b"])],
+        (FABRIC, {"b": DAY, "all": None}),
+    ),
     "a standby": (volume(standby=STANDBY), [snapshot()], (FABRIC, {"b": MINUTE, "all": None})),
     "a standby that is not filled": (volume(standby={"node_id": "c"}), [], ALL_ON_B),
     "a failed snapshot": (volume(), [snapshot(phase="SNAPSHOT_PHASE_FAILED")], ALL_ON_B),
@@ -333,3 +339,22 @@ def test_all_reports_agree_when_the_nodes_share_a_machine(one, snapshots, expose
     )
     assert ["one machine" in each for each in said] == [exposed] * 3
     assert (judged(given, "volume")[0] == NONE) == exposed
+
+
+def test_a_copy_on_an_unreachable_node_says_so():
+    given = facts(volumes=[volume(standby=STANDBY)])
+    for view in given.nodes:
+        view.node.state = "NODE_STATE_LOST" if view.node.id == "c" else "NODE_STATE_READY"
+        view.node.state_since_ms = NOW - HOUR
+    report = backup_status(given)
+    (row,) = _data_rows(next(each for each in report.data if each.kind == "volume"), NOW)
+    assert "standby: c (unreachable for 1h)" in row
+    assert any("standby: c, unreachable for" in loss.description for each in report.machines for loss in each.losses)
+
+
+@pytest.mark.parametrize(("percent", "cell"), [(100, "2d"), (25, "2d (25%)"), (0, "2d (sample)")])
+def test_it_shows_how_much_the_last_test_restored(percent, cell):
+    restored = {"at_ms": NOW - 2 * DAY, "percent": percent} if percent else None
+    report = backup_status(facts(volumes=[volume(check={"finished_at_ms": NOW - 2 * DAY, "restored": restored})]))
+    (row,) = _data_rows(next(each for each in report.data if each.kind == "volume"), NOW)
+    assert cell in row

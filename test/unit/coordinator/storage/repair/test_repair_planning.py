@@ -16,6 +16,7 @@ from cloudless.coordinator.storage.repair.fleet import (
 from cloudless.coordinator.storage.repair.planning import Copy
 from cloudless.core.model import NodePresence
 from cloudless.core.storage.chunk_placement import Holder
+from cloudless.core.storage.volume_tasks import RepositoryKeeper
 
 CHUNK, SIZE, NOW_MS, HOUR_MS = b"c" * 32, 1 << 20, 10**9, 3_600_000
 HOT, COLD = Redundancy(3), Redundancy(3, cold=True)
@@ -156,3 +157,24 @@ def test_the_usual_absence_is_the_longest_of_the_week():
 def test_mass_node_absence_is_detected(minutes, total, expected):
     since = {name: minute * 60_000 for name, minute in zip(NAMES, minutes, strict=False)}
     assert vanished_together(since, total) == set(expected)
+
+
+KEPT = Redundancy(1, keepers=(RepositoryKeeper("a"), RepositoryKeeper("b"), RepositoryKeeper("f", full=True)))
+
+
+@pytest.mark.parametrize(
+    ("text", "nodes", "expected"),
+    [
+        ("a", fleet("abcf"), "repair: b"),
+        ("a", fleet("abcf", gone="b"), ""),
+        ("a", fleet("abcf", resting="b"), ""),
+        ("a", fleet("abcf", metered="b"), ""),
+        ("a", fleet("abcf", metered="a"), ""),
+        ("a! b! f!", fleet("abcf"), ""),
+        ("a b c", fleet("abcf"), "trim: a b"),
+        ("a! b! c", fleet("abcf"), "trim: drop c"),
+        ("a! c", fleet("ac", gone="a"), ""),
+    ],
+)
+def test_only_keepers_get_a_copy_and_others_lose_theirs_once_a_keeper_has_verified_it(text, nodes, expected):
+    assert decide(text, KEPT, nodes) == expected

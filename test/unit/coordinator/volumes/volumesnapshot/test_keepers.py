@@ -1,0 +1,129 @@
+"""The snapshots of a fabric with one stable machine, and the laptops that keep copies of them."""
+
+import pytest
+
+from cloudless.coordinator.core.commands import AnnounceCoordinator, DeleteWorkload, ReportNode, UpdateNode
+from cloudless.coordinator.storage.holders.state import ReportStorageNode
+from cloudless.coordinator.volumes.core.snapshots import held_by
+from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
+from cloudless.coordinator.volumes.snapshots import keepers
+from cloudless.core import spec as s
+from cloudless.core.model import DeviceClass, Feature, NodeState
+from cloudless.core.replacing import replace
+from cloudless.core.storage.storage_node import StorageNode
+from cloudless.core.storage.volume_tasks import LOCAL_FEATURE
+from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.transfer import TransferKind
+from cloudless.resources.volumesnapshot.model import VolumeRepository
+from cloudless.testing.fakes.fabric_model import NAMESPACE
+from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric, syncer
+from cloudless.testing.fakes.volume_fabric import GIB, using
+
+HOUR = 3_600_000
+SERVER = replace(syncer(), features=(*syncer().features, Feature(LOCAL_FEATURE, True)))
+LAPTOP = replace(SERVER, device_class=DeviceClass.LAPTOP)
+AT_HOME = replace(using("data"), placement=s.Placement(node_selector={"home": "true"}))
+
+
+def hold(fabric, node_id, used_gib=0):
+    report = StorageNode(node_id, "disk", capacity_bytes=100 * GIB, used_bytes=used_gib * GIB, coordinator_id="c1")
+    fabric.do(ReportStorageNode(report))
+
+
+def home(laptop=LAPTOP, *, server=SERVER, schema=19, node="", workload=None):
+    fabric = SnapshotFabric()
+    fabric.do(AnnounceCoordinator("c1", "test", schema))
+    fabric.do(SetDefaultProtection(copies=True))
+    fabric.join("nas", info=server)
+    fabric.do(UpdateNode("nas", set_labels={"home": "true"}))
+    hold(fabric, "nas")
+    fabric.declare("data", VolumeSpec(GIB, node))
+    fabric.put("db", workload or using("data"))
+    fabric.settle()
+    if laptop is not None:
+        fabric.join("laptop", info=laptop)
+        hold(fabric, "laptop")
+    fabric.write("data", "first")
+    fabric.advance(HOUR)
+    return fabric
+
+
+def copy(fabric):
+    """Gives every keeper all snapshots, and returns the keepers."""
+    (repository,) = fabric.state.table(VolumeRepository).values()
+    newest = max(each.status.id for each in fabric.snapshots().values())
+    found = tuple(replace(each, snapshot_id=newest) for each in keepers.wanted(fabric.state, repository))
+    fabric.do(keepers.SetRepositoryKeepers(NAMESPACE, repository.metadata.name, found))
+    return [each.node_id + " (full)" * each.full for each in found]
+
+
+def test_one_node_alone_takes_snapshots():
+    fabric = home(None)
+    assert [held_by(fabric.state, each) for each in fabric.snapshots().values()] == [("nas",)] * 2
+
+
+@pytest.mark.parametrize("older", [{"schema": 18}, {"server": syncer()}])
+def test_none_is_taken_until_the_coordinators_and_the_agent_can_keep_it_on_its_node(older):
+    assert home(**older).snapshots() == {}
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"laptop": replace(LAPTOP, metered=True)},
+        {"laptop": replace(LAPTOP, owner=replace(LAPTOP.owner, namespaces=("other",)))},
+        {"workload": AT_HOME},
+        {"laptop": SERVER, "workload": AT_HOME},
+        {"node": "nas"},
+    ],
+)
+def test_a_node_that_may_not_have_the_data_is_no_keeper(changes):
+    assert copy(home(**changes)) == ["nas"]
+
+
+def test_an_unused_volume_keeps_its_keepers_but_gets_no_new_one():
+    fabric = home()
+    copy(fabric)
+    fabric.do(DeleteWorkload(NAMESPACE, "db"))
+    fabric.join("other", info=LAPTOP)
+    hold(fabric, "other")
+    assert copy(fabric) == ["nas", "laptop"]
+
+
+@pytest.mark.parametrize(("used_gib", "left"), [(69, ["laptop"]), (75, ["laptop (full)"]), (91, [])])
+def test_the_copy_gives_way_to_other_data_unless_it_is_the_last(used_gib, left):
+    fabric = home()
+    copy(fabric)
+    fabric.set_state("nas", NodeState.LOST)
+    hold(fabric, "laptop", used_gib)
+    assert copy(fabric) == ["nas", "laptop"]
+    fabric.set_state("nas", NodeState.READY)
+    assert copy(fabric) == ["nas", *left]
+
+
+def test_an_owner_who_withdraws_the_namespace_ends_the_copy():
+    fabric = home()
+    copy(fabric)
+    withdrawn = replace(LAPTOP, owner=replace(LAPTOP.owner, namespaces=("other",)))
+    fabric.do(ReportNode("laptop", NodeState.READY, "connected", withdrawn))
+    assert copy(fabric) == ["nas"]
+
+
+@pytest.mark.parametrize("returns_in_time", [False, True])
+def test_the_newest_snapshot_on_the_laptop_stays_and_is_the_one_that_a_failover_uses(returns_in_time):
+    fabric = home()
+    copy(fabric)
+    there = max(fabric.snapshots())
+    fabric.set_state("laptop", NodeState.LOST)
+    fabric.write("data", "second")
+    fabric.advance(6 * 24 * HOUR)
+    assert (there in fabric.snapshots(), len(fabric.snapshots()) > 6) == (True, True)
+    fabric.set_state("laptop", NodeState.READY)
+    if returns_in_time:
+        copy(fabric)
+        fabric.advance(HOUR)
+        assert there not in fabric.snapshots()
+    fabric.set_state("nas", NodeState.LOST)
+    fabric.advance(HOUR)
+    fabric.ask(TransferKind.FAILOVER, "data")
+    assert fabric.read("data") == ("second" if returns_in_time else "first")
