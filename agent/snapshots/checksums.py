@@ -8,6 +8,7 @@ again. It takes 0.2 % of the data.
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import secrets
 import sqlite3
@@ -150,6 +151,10 @@ class Checksums:
     def inodes(self) -> list[int]:
         return [inode % 2**64 for (inode,) in self.read("SELECT inode FROM files")]
 
+    def lost(self) -> list[list[Any]]:
+        """The missing entries that `lost_files` has named."""
+        return list(json.loads(self.note("lost") or "[]")) if self.note("missing") else []
+
     def set_finding(self, inode: int, finding: Finding | None) -> None:
         """Takes effect at once, and is reported after `publish` or `close`."""
         if self.findings.get(inode) == finding:
@@ -178,7 +183,8 @@ class Checksums:
             elif not self.findings:
                 return  # they may only be unreadable
             files = [(each.path, len(each.blocks) * BLOCK_BYTES, not each.certain) for each in self.findings.values()]
-            damage.write(self._volume, damage.report(files, missing=self.note("missing") or 0))
+            lost = [tuple(each[0].encode("latin-1").split(b"/")) for each in self.lost()]
+            damage.write(self._volume, damage.report(files, missing=self.note("missing") or 0, lost=lost))
 
     def read(self, query: str, *values: object) -> list[Any]:
         try:

@@ -22,14 +22,18 @@ _LOCK: Final = "checksums.lock"
 _NONE: Final = DamageReport(INTACT)
 
 
-def report(files: Sequence[tuple[tuple[bytes, ...], int, bool]], *, missing: int) -> DamageReport:
-    """`files`: the path of each, its damaged bytes, and whether that may be a write."""
+def report(
+    files: Sequence[tuple[tuple[bytes, ...], int, bool]], *, missing: int, lost: Sequence[tuple[bytes, ...]] = ()
+) -> DamageReport:
+    """`files`: the path of each, its damaged bytes, and whether that may be a write. `lost`: the paths of
+    those that are missing."""
     if not files and not missing:
         return _NONE
     ordered = sorted(files)
     listed = tuple(DamagedFile(shown(path), size, uncertain) for path, size, uncertain in ordered[:FILES_MAX])
-    digest = hashlib.sha256(repr((ordered, missing)).encode()).hexdigest()[:16]
-    return DamageReport(digest, listed, len(files), missing, sum(each[2] for each in files))
+    digest = hashlib.sha256(repr((ordered, missing, *lost)).encode()).hexdigest()[:16]
+    paths = tuple(map(shown, lost[:FILES_MAX]))
+    return DamageReport(digest, listed, len(files), missing, sum(each[2] for each in files), paths)
 
 
 def shown(path: tuple[bytes, ...]) -> str:
@@ -41,6 +45,7 @@ def read(volume: Path) -> DamageReport:
     """`volume`: the copy's directory on the node's own disk."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
         fields = json.loads((volume / _FILE).read_bytes())
+        fields["missing_paths"] = tuple(fields.get("missing_paths", ()))
         return DamageReport(**fields | {"files": tuple(DamagedFile(**each) for each in fields["files"])})
     return _NONE
 
@@ -57,7 +62,10 @@ def write(volume: Path, found: DamageReport) -> None:
         if found == _NONE:
             (volume / _FILE).unlink(missing_ok=True)
         elif found != read(volume):
-            write_private(volume / _FILE, json.dumps(dataclasses.asdict(found)).encode())
+            fields = dataclasses.asdict(found)
+            if not found.missing_paths:  # the previous release would read no report with it
+                del fields["missing_paths"]
+            write_private(volume / _FILE, json.dumps(fields).encode())
 
 
 @contextlib.contextmanager

@@ -62,6 +62,7 @@ def accept(checksums: Checksums, tree: Tree) -> None:
         _write(checksums, finding, file, zeros, unshare=True)
         checksums.set_finding(inode, None)
     checksums.set_note("missing", 0)
+    checksums.set_note("lost", "")
     checksums.publish()
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from cloudless.agent.snapshots import inspection
+from cloudless.agent.snapshots import inspection, lost_files
 from cloudless.agent.snapshots.blocks import GROUP_BYTES, UNKNOWN
 from cloudless.agent.snapshots.checksums import BadBlock, Checksums, Finding, Recorded, Recording
 from cloudless.agent.snapshots.file_cache import file_clock_ns, is_before
@@ -69,6 +69,7 @@ class Scrub:
             with contextlib.closing(Listing(self.tree, watch=False)) as listing:
                 listing.refresh()
                 inspection.forget_absent(self.checksums, listing, thorough=True)
+            self._name_lost_files()
         at.done_bytes = self.progress.size_bytes = self.progress.done_bytes
         self.progress.files = at.files
         self.checksums.set_note("scrub", json.dumps([getattr(at, name) for name in _Position.__slots__]))
@@ -125,7 +126,12 @@ class Scrub:
                     self._check_copy((*parents, name), status, self.checksums.parts(known.version))
         if self.copy and (missing := max(foreign, abs(self.copy.files - count))):
             self._lacks(missing)
+        self._name_lost_files()
         return total_bytes
+
+    def _name_lost_files(self) -> None:
+        if self.copy and self.checksums.note("missing"):
+            lost_files.find(self.checksums, self.tree)
 
     def _lacks(self, files: int) -> None:
         self.checksums.vouch("")

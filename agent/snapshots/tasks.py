@@ -179,6 +179,8 @@ class VolumeTasks:
                 await run_to_completion(asyncio.to_thread(store.finish_restore, uid, root))
             else:
                 await asyncio.to_thread(damage.recall_damage, store.directory(uid), progress)
+        elif task.scrub is not None and task.scrub.standby:  # `open` would end its time as a copy
+            await launcher.run_worker(task, location, key, store.directory(uid) / images.MOUNT, progress)
         elif task.check is not None or task.scrub is not None:
             async with store.pinned(uid, name=store.describe(uid)) as data:
                 await launcher.run_worker(task, location, key, data.parent, progress)

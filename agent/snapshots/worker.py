@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from cloudless.agent.snapshots import checksums, process, repair
+from cloudless.agent.snapshots import checksums, lost_files, process, repair
 from cloudless.agent.snapshots.capture import capture
 from cloudless.agent.snapshots.check import check
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX
@@ -112,6 +112,7 @@ def _scrub(job: dict[str, Any], repository: Repository | None, progress: Progres
     with checksums.opened(mount.parent) as known, contextlib.closing(Tree(top)) as tree:
         if repository is not None:
             progress.begin("repairing")
+            lost_files.bring_back(known, tree, repository, Reference(**task["snapshot"]))
             repair.repair(known, tree, repair.from_snapshot(repository, Reference(**task["snapshot"])))
         elif task["action"] == ScrubAction.ACCEPT:
             repair.accept(known, tree)

@@ -74,7 +74,10 @@ class Database:
         self.fabric.ctl("apply", "-f", "-", *flags, stdin=json.dumps(document))
 
     def set_interval(self, interval: str | None) -> None:
-        self._apply("Volume", {"size": self._size} | ({"standby": {"interval": interval}} if interval else {}))
+        self._apply(
+            "Volume",
+            {"size": self._size} | ({"standby": {"interval": interval}} if interval else {"protection": "none"}),
+        )
 
     def status(self) -> dict[str, Any]:
         return dict(self.fabric.get("volume", "db")[0]["status"])

@@ -20,7 +20,7 @@ from cloudless.agent.volumes import filesystems, shares
 from cloudless.core.model import Feature
 from cloudless.core.rules.security import PRIVILEGED_FEATURE, USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.core.storage import volume_locations, volume_tasks
-from cloudless.core.storage.volume_damage import SCRUB_FEATURE
+from cloudless.core.storage.volume_damage import MEND_FEATURE, SCRUB_FEATURE
 from cloudless.findings import ROOTLESS_FEATURE
 from cloudless.resources.access.model import APPS_FEATURE
 from cloudless.resources.volume import thin
@@ -134,6 +134,7 @@ def features(
         _unless(volume_tasks.LOCAL_FEATURE, no_volumes or _why_no_snapshots(), "on this node alone"),
         _unless(volume_tasks.FILES_FEATURE, no_volumes or _why_no_snapshots(), "listed and copied by path"),
         _unless(SCRUB_FEATURE, no_volumes or _why_no_snapshots(), "against the checksums of their blocks"),
+        _unless(MEND_FEATURE, no_volumes or _why_no_snapshots(), "from snapshots, in a failover"),
         *(
             _unless(program.feature, builtin_images.why_unavailable(program), "assembled on this node")
             for program in builtin_images.PROGRAMS

@@ -13,6 +13,7 @@ import stat
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from cloudless.agent.snapshots import lost_files
 from cloudless.agent.snapshots.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES
 from cloudless.agent.snapshots.checksums import GROUP_DIGESTS_BYTES, Checksums
 from cloudless.agent.snapshots.sync.plan import Plan
@@ -29,6 +30,7 @@ def clear(checksums: Checksums) -> None:
     for statement in ("DELETE FROM files", "DELETE FROM digests", "DELETE FROM unread"):
         checksums.write(statement)
     checksums.set_note("verified", 0)
+    lost_files.forget(checksums)
 
 
 def mended(checksums: Checksums) -> None:
@@ -37,6 +39,7 @@ def mended(checksums: Checksums) -> None:
         checksums.set_finding(inode, None)
     if checksums.note("missing"):
         checksums.set_note("missing", 0)
+        checksums.set_note("lost", "")
         checksums.publish()
 
 
@@ -48,6 +51,7 @@ class Update:
         self._checksums, self._tree = checksums, tree
         self._files: dict[int, tuple[Entry, int, int]] = {}  # by the source's inode: with the copy's, and its version
         self._groups: dict[tuple[int, int], bytearray] = {}  # by the source's inode, and the group's number
+        lost_files.record(checksums, plan.removed, plan.entries)
         for entry in plan.entries:
             if stat.S_ISREG(entry.mode) and entry.link is None:
                 file, inode = plan.files[entry.path], tree.status(entry.parents, entry.name).st_ino

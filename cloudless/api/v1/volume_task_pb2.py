@@ -25,17 +25,17 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/api/v1/volume_task.proto\x12\x10\x63loudless.api.v1\"\xad\x03\n\nVolumeTask\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\x12\n\nvolume_uid\x18\x03 \x01(\t\x12.\n\x07\x63\x61pture\x18\x04 \x01(\x0b\x32\x1d.cloudless.api.v1.CaptureTask\x12.\n\x07restore\x18\x05 \x01(\x0b\x32\x1d.cloudless.api.v1.RestoreTask\x12*\n\x05prune\x18\x06 \x01(\x0b\x32\x1b.cloudless.api.v1.PruneTask\x12,\n\x05\x63heck\x18\x07 \x01(\x0b\x32\x1d.cloudless.api.v1.RestoreTask\x12(\n\x04send\x18\n \x01(\x0b\x32\x1a.cloudless.api.v1.SendTask\x12.\n\x07receive\x18\x0b \x01(\x0b\x32\x1d.cloudless.api.v1.ReceiveTask\x12*\n\x05scrub\x18( \x01(\x0b\x32\x1b.cloudless.api.v1.ScrubTask\x12+\n\x05scope\x18) \x01(\x0b\x32\x1c.cloudless.api.v1.CheckScope\"\x98\x01\n\tScrubTask\x12\n\n\x02id\x18\x01 \x01(\x03\x12-\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x1d.cloudless.api.v1.ScrubAction\x12\x0e\n\x06urgent\x18\x03 \x01(\x08\x12\x0f\n\x07standby\x18\x04 \x01(\x08\x12/\n\x08snapshot\x18\x05 \x01(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\"g\n\nCheckScope\x12,\n\x05older\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\x12\x0c\n\x04part\x18\x02 \x01(\x05\x12\r\n\x05parts\x18\x03 \x01(\x05\x12\x0e\n\x06urgent\x18\x04 \x01(\x08\"B\n\x0b\x44\x61magedFile\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x11\n\tuncertain\x18\x03 \x01(\x08\"{\n\x0c\x44\x61mageReport\x12\n\n\x02id\x18\x01 \x01(\t\x12,\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.DamagedFile\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\x12\x0f\n\x07missing\x18\x04 \x01(\x03\x12\x11\n\tuncertain\x18\x05 \x01(\x03\"\'\n\x0bSnapshotRef\x12\n\n\x02id\x18\x01 \x01(\x03\x12\x0c\n\x04root\x18\x02 \x01(\t\"F\n\x0cSnapshotHook\x12\x11\n\tcontainer\x18\x01 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x12\n\ntimeout_ms\x18\x03 \x01(\x03\"\xc4\x01\n\x0b\x43\x61ptureTask\x12\x13\n\x0bsnapshot_id\x18\x01 \x01(\x03\x12-\n\x06parent\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\x12\r\n\x05\x65poch\x18\x03 \x01(\x03\x12\x14\n\x0cmax_pause_ms\x18\x04 \x01(\x03\x12,\n\x04hook\x18\x05 \x01(\x0b\x32\x1e.cloudless.api.v1.SnapshotHook\x12\x0f\n\x07stopped\x18\x06 \x01(\x08\x12\r\n\x05\x61head\x18\x07 \x01(\x08\"O\n\x0bRestoreTask\x12/\n\x08snapshot\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\x12\x0f\n\x07partial\x18\x32 \x01(\x08\"I\n\tPruneTask\x12\x0f\n\x07horizon\x18\x01 \x01(\x03\x12+\n\x04keep\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\"\xaf\x01\n\x08SendTask\x12\r\n\x05round\x18\x01 \x01(\x03\x12\x0f\n\x07to_node\x18\x02 \x01(\t\x12\x0e\n\x06to_uid\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12\x14\n\x0cmax_pause_ms\x18\x05 \x01(\x03\x12\x0f\n\x07stopped\x18\x06 \x01(\x08\x12\r\n\x05\x61head\x18\x07 \x01(\x08\x12\x0e\n\x06\x64\x61mage\x18( \x01(\t\x12\x0e\n\x06moving\x18) \x01(\x08\x12\x0e\n\x06repair\x18* \x01(\x08\"Q\n\x0bReceiveTask\x12\r\n\x05round\x18\x01 \x01(\x03\x12\x11\n\tfrom_node\x18\x02 \x01(\t\x12\x10\n\x08\x66rom_uid\x18\x03 \x01(\t\x12\x0e\n\x06verify\x18( \x01(\x03\"\xc3\x02\n\rSnapshotCheck\x12\n\n\x02id\x18\x01 \x01(\x03\x12\x10\n\x08snapshot\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x12\n\nvolume_uid\x18\x04 \x01(\t\x12\x15\n\rstarted_at_ms\x18\x05 \x01(\x03\x12\x16\n\x0e\x66inished_at_ms\x18\x06 \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\x07 \x01(\t\x12\x0f\n\x07\x64\x61maged\x18\x08 \x01(\x08\x12\x12\n\nsize_bytes\x18\t \x01(\x03\x12\r\n\x05\x66iles\x18\n \x01(\x03\x12\x0e\n\x06urgent\x18( \x01(\x08\x12\r\n\x05\x63ount\x18) \x01(\x03\x12\x10\n\x08repaired\x18* \x01(\x03\x12\x19\n\x11\x64\x61maged_snapshots\x18+ \x03(\t\x12/\n\x08restored\x18< \x01(\x0b\x32\x1d.cloudless.api.v1.RestoreTest\"-\n\x0bRestoreTest\x12\r\n\x05\x61t_ms\x18\x01 \x01(\x03\x12\x0f\n\x07percent\x18\x02 \x01(\x05\"F\n\x10RepositoryKeeper\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\x03\x12\x0c\n\x04\x66ull\x18\x03 \x01(\x08\"\xbf\x03\n\x10VolumeTaskStatus\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x30\n\x05state\x18\x02 \x01(\x0e\x32!.cloudless.api.v1.VolumeTaskState\x12\x0c\n\x04step\x18\x03 \x01(\t\x12\x12\n\ndone_bytes\x18\x04 \x01(\x03\x12\x13\n\x0btotal_bytes\x18\x05 \x01(\x03\x12\x19\n\x11transferred_bytes\x18\x06 \x01(\x03\x12\x12\n\nsize_bytes\x18\x07 \x01(\x03\x12\r\n\x05\x66iles\x18\x08 \x01(\x03\x12\x10\n\x08pause_ms\x18\t \x01(\x03\x12\x0c\n\x04root\x18\n \x01(\t\x12\x0e\n\x06reason\x18\x0b \x01(\t\x12\x0f\n\x07message\x18\x0c \x01(\t\x12\r\n\x05\x65poch\x18\r \x01(\x03\x12.\n\x06\x64\x61mage\x18( \x01(\x0b\x32\x1e.cloudless.api.v1.DamageReport\x12\x10\n\x08repaired\x18) \x01(\x03\x12\x19\n\x11\x64\x61maged_snapshots\x18* \x03(\x03\x12\x15\n\rdamaged_files\x18\x32 \x01(\x03\x12\x15\n\rdamaged_paths\x18\x33 \x03(\t\x12\x18\n\x10restored_percent\x18< \x01(\x05\"(\n\x15OpenVolumeTaskRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\"\xdb\x01\n\x16OpenVolumeTaskResponse\x12\x16\n\x0erepository_key\x18\x01 \x01(\x0c\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x04 \x01(\t\x12\x0e\n\x06prefix\x18\x05 \x01(\t\x12\x15\n\raccess_key_id\x18\x06 \x01(\t\x12\x19\n\x11secret_access_key\x18\x07 \x01(\t\x12\x0e\n\x06\x63\x61_pem\x18\x08 \x01(\t\x12\x16\n\x0e\x66irst_versions\x18\x14 \x01(\x08\x12\r\n\x05\x61\x62out\x18\x15 \x01(\t\"M\n\x17ReportVolumeTaskRequest\x12\x32\n\x06status\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.VolumeTaskStatus\",\n\x18ReportVolumeTaskResponse\x12\x10\n\x08recorded\x18\x01 \x01(\x08*u\n\x0bScrubAction\x12\x1c\n\x18SCRUB_ACTION_UNSPECIFIED\x10\x00\x12\x16\n\x12SCRUB_ACTION_SCRUB\x10\x01\x12\x17\n\x13SCRUB_ACTION_REPAIR\x10\x02\x12\x17\n\x13SCRUB_ACTION_ACCEPT\x10\x03*\x8d\x01\n\x0fVolumeTaskState\x12!\n\x1dVOLUME_TASK_STATE_UNSPECIFIED\x10\x00\x12\x1d\n\x19VOLUME_TASK_STATE_RUNNING\x10\x01\x12\x1a\n\x16VOLUME_TASK_STATE_DONE\x10\x02\x12\x1c\n\x18VOLUME_TASK_STATE_FAILED\x10\x03\x32\xe3\x01\n\x11VolumeTaskService\x12\x63\n\x0eOpenVolumeTask\x12\'.cloudless.api.v1.OpenVolumeTaskRequest\x1a(.cloudless.api.v1.OpenVolumeTaskResponse\x12i\n\x10ReportVolumeTask\x12).cloudless.api.v1.ReportVolumeTaskRequest\x1a*.cloudless.api.v1.ReportVolumeTaskResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"cloudless/api/v1/volume_task.proto\x12\x10\x63loudless.api.v1\"\xad\x03\n\nVolumeTask\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\x12\n\nvolume_uid\x18\x03 \x01(\t\x12.\n\x07\x63\x61pture\x18\x04 \x01(\x0b\x32\x1d.cloudless.api.v1.CaptureTask\x12.\n\x07restore\x18\x05 \x01(\x0b\x32\x1d.cloudless.api.v1.RestoreTask\x12*\n\x05prune\x18\x06 \x01(\x0b\x32\x1b.cloudless.api.v1.PruneTask\x12,\n\x05\x63heck\x18\x07 \x01(\x0b\x32\x1d.cloudless.api.v1.RestoreTask\x12(\n\x04send\x18\n \x01(\x0b\x32\x1a.cloudless.api.v1.SendTask\x12.\n\x07receive\x18\x0b \x01(\x0b\x32\x1d.cloudless.api.v1.ReceiveTask\x12*\n\x05scrub\x18( \x01(\x0b\x32\x1b.cloudless.api.v1.ScrubTask\x12+\n\x05scope\x18) \x01(\x0b\x32\x1c.cloudless.api.v1.CheckScope\"\x98\x01\n\tScrubTask\x12\n\n\x02id\x18\x01 \x01(\x03\x12-\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x1d.cloudless.api.v1.ScrubAction\x12\x0e\n\x06urgent\x18\x03 \x01(\x08\x12\x0f\n\x07standby\x18\x04 \x01(\x08\x12/\n\x08snapshot\x18\x05 \x01(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\"g\n\nCheckScope\x12,\n\x05older\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\x12\x0c\n\x04part\x18\x02 \x01(\x05\x12\r\n\x05parts\x18\x03 \x01(\x05\x12\x0e\n\x06urgent\x18\x04 \x01(\x08\"B\n\x0b\x44\x61magedFile\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\x12\x11\n\tuncertain\x18\x03 \x01(\x08\"\x92\x01\n\x0c\x44\x61mageReport\x12\n\n\x02id\x18\x01 \x01(\t\x12,\n\x05\x66iles\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.DamagedFile\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\x12\x0f\n\x07missing\x18\x04 \x01(\x03\x12\x11\n\tuncertain\x18\x05 \x01(\x03\x12\x15\n\rmissing_paths\x18\x06 \x03(\t\"\'\n\x0bSnapshotRef\x12\n\n\x02id\x18\x01 \x01(\x03\x12\x0c\n\x04root\x18\x02 \x01(\t\"F\n\x0cSnapshotHook\x12\x11\n\tcontainer\x18\x01 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x12\n\ntimeout_ms\x18\x03 \x01(\x03\"\xc4\x01\n\x0b\x43\x61ptureTask\x12\x13\n\x0bsnapshot_id\x18\x01 \x01(\x03\x12-\n\x06parent\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\x12\r\n\x05\x65poch\x18\x03 \x01(\x03\x12\x14\n\x0cmax_pause_ms\x18\x04 \x01(\x03\x12,\n\x04hook\x18\x05 \x01(\x0b\x32\x1e.cloudless.api.v1.SnapshotHook\x12\x0f\n\x07stopped\x18\x06 \x01(\x08\x12\r\n\x05\x61head\x18\x07 \x01(\x08\"O\n\x0bRestoreTask\x12/\n\x08snapshot\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\x12\x0f\n\x07partial\x18\x32 \x01(\x08\"I\n\tPruneTask\x12\x0f\n\x07horizon\x18\x01 \x01(\x03\x12+\n\x04keep\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.SnapshotRef\"\xaf\x01\n\x08SendTask\x12\r\n\x05round\x18\x01 \x01(\x03\x12\x0f\n\x07to_node\x18\x02 \x01(\t\x12\x0e\n\x06to_uid\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12\x14\n\x0cmax_pause_ms\x18\x05 \x01(\x03\x12\x0f\n\x07stopped\x18\x06 \x01(\x08\x12\r\n\x05\x61head\x18\x07 \x01(\x08\x12\x0e\n\x06\x64\x61mage\x18( \x01(\t\x12\x0e\n\x06moving\x18) \x01(\x08\x12\x0e\n\x06repair\x18* \x01(\x08\"Q\n\x0bReceiveTask\x12\r\n\x05round\x18\x01 \x01(\x03\x12\x11\n\tfrom_node\x18\x02 \x01(\t\x12\x10\n\x08\x66rom_uid\x18\x03 \x01(\t\x12\x0e\n\x06verify\x18( \x01(\x03\"\xc3\x02\n\rSnapshotCheck\x12\n\n\x02id\x18\x01 \x01(\x03\x12\x10\n\x08snapshot\x18\x02 \x01(\t\x12\x0f\n\x07node_id\x18\x03 \x01(\t\x12\x12\n\nvolume_uid\x18\x04 \x01(\t\x12\x15\n\rstarted_at_ms\x18\x05 \x01(\x03\x12\x16\n\x0e\x66inished_at_ms\x18\x06 \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\x07 \x01(\t\x12\x0f\n\x07\x64\x61maged\x18\x08 \x01(\x08\x12\x12\n\nsize_bytes\x18\t \x01(\x03\x12\r\n\x05\x66iles\x18\n \x01(\x03\x12\x0e\n\x06urgent\x18( \x01(\x08\x12\r\n\x05\x63ount\x18) \x01(\x03\x12\x10\n\x08repaired\x18* \x01(\x03\x12\x19\n\x11\x64\x61maged_snapshots\x18+ \x03(\t\x12/\n\x08restored\x18< \x01(\x0b\x32\x1d.cloudless.api.v1.RestoreTest\"-\n\x0bRestoreTest\x12\r\n\x05\x61t_ms\x18\x01 \x01(\x03\x12\x0f\n\x07percent\x18\x02 \x01(\x05\"F\n\x10RepositoryKeeper\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\x03\x12\x0c\n\x04\x66ull\x18\x03 \x01(\x08\"\xbf\x03\n\x10VolumeTaskStatus\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x30\n\x05state\x18\x02 \x01(\x0e\x32!.cloudless.api.v1.VolumeTaskState\x12\x0c\n\x04step\x18\x03 \x01(\t\x12\x12\n\ndone_bytes\x18\x04 \x01(\x03\x12\x13\n\x0btotal_bytes\x18\x05 \x01(\x03\x12\x19\n\x11transferred_bytes\x18\x06 \x01(\x03\x12\x12\n\nsize_bytes\x18\x07 \x01(\x03\x12\r\n\x05\x66iles\x18\x08 \x01(\x03\x12\x10\n\x08pause_ms\x18\t \x01(\x03\x12\x0c\n\x04root\x18\n \x01(\t\x12\x0e\n\x06reason\x18\x0b \x01(\t\x12\x0f\n\x07message\x18\x0c \x01(\t\x12\r\n\x05\x65poch\x18\r \x01(\x03\x12.\n\x06\x64\x61mage\x18( \x01(\x0b\x32\x1e.cloudless.api.v1.DamageReport\x12\x10\n\x08repaired\x18) \x01(\x03\x12\x19\n\x11\x64\x61maged_snapshots\x18* \x03(\x03\x12\x15\n\rdamaged_files\x18\x32 \x01(\x03\x12\x15\n\rdamaged_paths\x18\x33 \x03(\t\x12\x18\n\x10restored_percent\x18< \x01(\x05\"(\n\x15OpenVolumeTaskRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\"\xdb\x01\n\x16OpenVolumeTaskResponse\x12\x16\n\x0erepository_key\x18\x01 \x01(\x0c\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x04 \x01(\t\x12\x0e\n\x06prefix\x18\x05 \x01(\t\x12\x15\n\raccess_key_id\x18\x06 \x01(\t\x12\x19\n\x11secret_access_key\x18\x07 \x01(\t\x12\x0e\n\x06\x63\x61_pem\x18\x08 \x01(\t\x12\x16\n\x0e\x66irst_versions\x18\x14 \x01(\x08\x12\r\n\x05\x61\x62out\x18\x15 \x01(\t\"M\n\x17ReportVolumeTaskRequest\x12\x32\n\x06status\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.VolumeTaskStatus\",\n\x18ReportVolumeTaskResponse\x12\x10\n\x08recorded\x18\x01 \x01(\x08*u\n\x0bScrubAction\x12\x1c\n\x18SCRUB_ACTION_UNSPECIFIED\x10\x00\x12\x16\n\x12SCRUB_ACTION_SCRUB\x10\x01\x12\x17\n\x13SCRUB_ACTION_REPAIR\x10\x02\x12\x17\n\x13SCRUB_ACTION_ACCEPT\x10\x03*\x8d\x01\n\x0fVolumeTaskState\x12!\n\x1dVOLUME_TASK_STATE_UNSPECIFIED\x10\x00\x12\x1d\n\x19VOLUME_TASK_STATE_RUNNING\x10\x01\x12\x1a\n\x16VOLUME_TASK_STATE_DONE\x10\x02\x12\x1c\n\x18VOLUME_TASK_STATE_FAILED\x10\x03\x32\xe3\x01\n\x11VolumeTaskService\x12\x63\n\x0eOpenVolumeTask\x12\'.cloudless.api.v1.OpenVolumeTaskRequest\x1a(.cloudless.api.v1.OpenVolumeTaskResponse\x12i\n\x10ReportVolumeTask\x12).cloudless.api.v1.ReportVolumeTaskRequest\x1a*.cloudless.api.v1.ReportVolumeTaskResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.volume_task_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_SCRUBACTION']._serialized_start=2954
-  _globals['_SCRUBACTION']._serialized_end=3071
-  _globals['_VOLUMETASKSTATE']._serialized_start=3074
-  _globals['_VOLUMETASKSTATE']._serialized_end=3215
+  _globals['_SCRUBACTION']._serialized_start=2978
+  _globals['_SCRUBACTION']._serialized_end=3095
+  _globals['_VOLUMETASKSTATE']._serialized_start=3098
+  _globals['_VOLUMETASKSTATE']._serialized_end=3239
   _globals['_VOLUMETASK']._serialized_start=57
   _globals['_VOLUMETASK']._serialized_end=486
   _globals['_SCRUBTASK']._serialized_start=489
@@ -44,38 +44,38 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CHECKSCOPE']._serialized_end=746
   _globals['_DAMAGEDFILE']._serialized_start=748
   _globals['_DAMAGEDFILE']._serialized_end=814
-  _globals['_DAMAGEREPORT']._serialized_start=816
-  _globals['_DAMAGEREPORT']._serialized_end=939
-  _globals['_SNAPSHOTREF']._serialized_start=941
-  _globals['_SNAPSHOTREF']._serialized_end=980
-  _globals['_SNAPSHOTHOOK']._serialized_start=982
-  _globals['_SNAPSHOTHOOK']._serialized_end=1052
-  _globals['_CAPTURETASK']._serialized_start=1055
-  _globals['_CAPTURETASK']._serialized_end=1251
-  _globals['_RESTORETASK']._serialized_start=1253
-  _globals['_RESTORETASK']._serialized_end=1332
-  _globals['_PRUNETASK']._serialized_start=1334
-  _globals['_PRUNETASK']._serialized_end=1407
-  _globals['_SENDTASK']._serialized_start=1410
-  _globals['_SENDTASK']._serialized_end=1585
-  _globals['_RECEIVETASK']._serialized_start=1587
-  _globals['_RECEIVETASK']._serialized_end=1668
-  _globals['_SNAPSHOTCHECK']._serialized_start=1671
-  _globals['_SNAPSHOTCHECK']._serialized_end=1994
-  _globals['_RESTORETEST']._serialized_start=1996
-  _globals['_RESTORETEST']._serialized_end=2041
-  _globals['_REPOSITORYKEEPER']._serialized_start=2043
-  _globals['_REPOSITORYKEEPER']._serialized_end=2113
-  _globals['_VOLUMETASKSTATUS']._serialized_start=2116
-  _globals['_VOLUMETASKSTATUS']._serialized_end=2563
-  _globals['_OPENVOLUMETASKREQUEST']._serialized_start=2565
-  _globals['_OPENVOLUMETASKREQUEST']._serialized_end=2605
-  _globals['_OPENVOLUMETASKRESPONSE']._serialized_start=2608
-  _globals['_OPENVOLUMETASKRESPONSE']._serialized_end=2827
-  _globals['_REPORTVOLUMETASKREQUEST']._serialized_start=2829
-  _globals['_REPORTVOLUMETASKREQUEST']._serialized_end=2906
-  _globals['_REPORTVOLUMETASKRESPONSE']._serialized_start=2908
-  _globals['_REPORTVOLUMETASKRESPONSE']._serialized_end=2952
-  _globals['_VOLUMETASKSERVICE']._serialized_start=3218
-  _globals['_VOLUMETASKSERVICE']._serialized_end=3445
+  _globals['_DAMAGEREPORT']._serialized_start=817
+  _globals['_DAMAGEREPORT']._serialized_end=963
+  _globals['_SNAPSHOTREF']._serialized_start=965
+  _globals['_SNAPSHOTREF']._serialized_end=1004
+  _globals['_SNAPSHOTHOOK']._serialized_start=1006
+  _globals['_SNAPSHOTHOOK']._serialized_end=1076
+  _globals['_CAPTURETASK']._serialized_start=1079
+  _globals['_CAPTURETASK']._serialized_end=1275
+  _globals['_RESTORETASK']._serialized_start=1277
+  _globals['_RESTORETASK']._serialized_end=1356
+  _globals['_PRUNETASK']._serialized_start=1358
+  _globals['_PRUNETASK']._serialized_end=1431
+  _globals['_SENDTASK']._serialized_start=1434
+  _globals['_SENDTASK']._serialized_end=1609
+  _globals['_RECEIVETASK']._serialized_start=1611
+  _globals['_RECEIVETASK']._serialized_end=1692
+  _globals['_SNAPSHOTCHECK']._serialized_start=1695
+  _globals['_SNAPSHOTCHECK']._serialized_end=2018
+  _globals['_RESTORETEST']._serialized_start=2020
+  _globals['_RESTORETEST']._serialized_end=2065
+  _globals['_REPOSITORYKEEPER']._serialized_start=2067
+  _globals['_REPOSITORYKEEPER']._serialized_end=2137
+  _globals['_VOLUMETASKSTATUS']._serialized_start=2140
+  _globals['_VOLUMETASKSTATUS']._serialized_end=2587
+  _globals['_OPENVOLUMETASKREQUEST']._serialized_start=2589
+  _globals['_OPENVOLUMETASKREQUEST']._serialized_end=2629
+  _globals['_OPENVOLUMETASKRESPONSE']._serialized_start=2632
+  _globals['_OPENVOLUMETASKRESPONSE']._serialized_end=2851
+  _globals['_REPORTVOLUMETASKREQUEST']._serialized_start=2853
+  _globals['_REPORTVOLUMETASKREQUEST']._serialized_end=2930
+  _globals['_REPORTVOLUMETASKRESPONSE']._serialized_start=2932
+  _globals['_REPORTVOLUMETASKRESPONSE']._serialized_end=2976
+  _globals['_VOLUMETASKSERVICE']._serialized_start=3242
+  _globals['_VOLUMETASKSERVICE']._serialized_end=3469
 # @@protoc_insertion_point(module_scope)

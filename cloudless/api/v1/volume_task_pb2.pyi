@@ -93,18 +93,20 @@ class DamagedFile(_message.Message):
     def __init__(self, path: _Optional[str] = ..., size_bytes: _Optional[int] = ..., uncertain: bool = ...) -> None: ...
 
 class DamageReport(_message.Message):
-    __slots__ = ("id", "files", "count", "missing", "uncertain")
+    __slots__ = ("id", "files", "count", "missing", "uncertain", "missing_paths")
     ID_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
     UNCERTAIN_FIELD_NUMBER: _ClassVar[int]
+    MISSING_PATHS_FIELD_NUMBER: _ClassVar[int]
     id: str
     files: _containers.RepeatedCompositeFieldContainer[DamagedFile]
     count: int
     missing: int
     uncertain: int
-    def __init__(self, id: _Optional[str] = ..., files: _Optional[_Iterable[_Union[DamagedFile, _Mapping]]] = ..., count: _Optional[int] = ..., missing: _Optional[int] = ..., uncertain: _Optional[int] = ...) -> None: ...
+    missing_paths: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[str] = ..., files: _Optional[_Iterable[_Union[DamagedFile, _Mapping]]] = ..., count: _Optional[int] = ..., missing: _Optional[int] = ..., uncertain: _Optional[int] = ..., missing_paths: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SnapshotRef(_message.Message):
     __slots__ = ("id", "root")

@@ -41,6 +41,7 @@ class TransferStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     TRANSFER_STEP_FAIL: _ClassVar[TransferStep]
     TRANSFER_STEP_NOTE: _ClassVar[TransferStep]
     TRANSFER_STEP_RESET: _ClassVar[TransferStep]
+    TRANSFER_STEP_MEND: _ClassVar[TransferStep]
 
 class StandbyStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -71,6 +72,7 @@ TRANSFER_STEP_FINISH: TransferStep
 TRANSFER_STEP_FAIL: TransferStep
 TRANSFER_STEP_NOTE: TransferStep
 TRANSFER_STEP_RESET: TransferStep
+TRANSFER_STEP_MEND: TransferStep
 STANDBY_STEP_UNSPECIFIED: StandbyStep
 STANDBY_STEP_CREATE: StandbyStep
 STANDBY_STEP_NOTE: StandbyStep

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 
 SCRUB_FEATURE: Final = "containerd.volume-scrubs"  # a node without it keeps no checksums, and gets no `scrub`
+MEND_FEATURE: Final = "containerd.standby-repairs"  # a node without it gets no repair of a standby
+MEND_SCHEMA: Final = 19
 FILES_MAX: Final = 50  # that a report lists
 PATH_LENGTH_MAX: Final = 256
 INTACT: Final = "intact"  # the id of a report without damage
@@ -32,6 +35,7 @@ class DamageReport:
     count: int = 0  # of damaged files, listed or not
     missing: int = 0  # files that a standby lacked, or had in a form that it never received
     uncertain: int = 0  # of `count`
+    missing_paths: Annotated[tuple[str, ...], Since(MEND_SCHEMA)] = ()  # as far as they are known
 
 
 class ScrubAction(StrEnum):

@@ -16,7 +16,17 @@ def described(report: Any) -> str:
         parts.append(f"{report.files[0].path}{others} damaged")
     if report.missing:
         parts.append(f"{counted(report.missing, 'file')} {'is' if report.missing == 1 else 'are'} missing or altered")
+    if report.missing and (paths := report.missing_paths[:5]):
+        parts[-1] += f": {', '.join(paths)}{' and others' * (report.missing > len(paths))}"
     return ", and ".join(parts)
+
+
+def may_carry(damage: Any, copy: str, taken_at_ms: int | None) -> bool:
+    """Whether a copy of a volume may have got its damage. Takes a VolumeDamage, its message or None. `taken_at_ms` is
+    None for a standby."""
+    if damage is None or not damage.report.count or copy in (*damage.standbys, *damage.snapshots):
+        return False
+    return taken_at_ms is None or taken_at_ms >= damage.found_at_ms
 
 
 def doubt(report: Any) -> str:

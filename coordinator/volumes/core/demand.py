@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.maintenance import maintenance_of
+from cloudless.coordinator.core.schemas import OUTCOMES_SCHEMA
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.versions import level
 from cloudless.coordinator.volumes.core import found_copies, locations
 from cloudless.coordinator.volumes.core.inventory import claims, grouped, linked_volumes, may_be_thin, pinning
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
@@ -186,6 +188,16 @@ def copy_bytes(state: State, volume: PersistentVolume, node: Node) -> int:
         if snapshot is not None:  # it may hold more than the volume does now
             return max(size_bytes, snapshot.status.size_bytes if is_thin else snapshot.status.volume_size_bytes)
     return size_bytes
+
+
+def capacity_for(state: State, snapshot: VolumeSnapshot) -> int:
+    """The least size of a volume that takes the snapshot. That of its own volume counts only while a user states it."""
+    status, mib = snapshot.status, 2**20
+    origin = state.table(PersistentVolume).get((snapshot.metadata.namespace, snapshot.spec.volume))
+    if level(state) < OUTCOMES_SCHEMA or (origin is not None and origin.spec.size_bytes >= status.volume_size_bytes):
+        return status.volume_size_bytes
+    files_bytes = status.size_bytes + (status.files + 1) * 8192  # ext4 has an inode for every 8 KiB
+    return min(status.volume_size_bytes, -(-files_bytes * 5 // 4 // mib) * mib)
 
 
 def lacking_bytes(volume: PersistentVolume, copy: PersistentVolume) -> int:

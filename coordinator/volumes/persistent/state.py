@@ -12,7 +12,7 @@ from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core import locations, table
-from cloudless.coordinator.volumes.core.demand import VolumeDemand
+from cloudless.coordinator.volumes.core.demand import VolumeDemand, capacity_for
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, lent_bytes, users
 from cloudless.coordinator.volumes.core.snapshots import ready_snapshot, require_snapshots
 from cloudless.coordinator.volumes.core.standbys import is_last_resort
@@ -86,14 +86,14 @@ def _pending_status(t: Transition, volume: PersistentVolume, resource: str) -> V
     spec, status = volume.spec, table.pending_status(volume.spec)
     if spec.source is None:
         return status
-    needed_bytes = ready_snapshot(t.state, volume.metadata.namespace, spec.source.snapshot).status.volume_size_bytes
-    if 0 < spec.size_bytes < needed_bytes:
+    snapshot = ready_snapshot(t.state, volume.metadata.namespace, spec.source.snapshot)
+    if 0 < spec.size_bytes < (needed_bytes := capacity_for(t.state, snapshot)):
         raise FailedPrecondition(
             f"{resource} is smaller than the volume of snapshot {spec.source.snapshot}",
             reason="VolumeTooSmall",
             remedy=f"leave the size out, or use at least {format_bytes(needed_bytes)}",
         )
-    return replace(status, size_bytes=spec.size_bytes or needed_bytes)
+    return replace(status, size_bytes=spec.size_bytes or snapshot.status.volume_size_bytes)
 
 
 def _updated(t: Transition, volume: PersistentVolume, earlier: VolumeSpec, resource: str) -> PersistentVolume:

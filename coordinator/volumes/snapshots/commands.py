@@ -87,6 +87,7 @@ class StartVolumeTransfer(Command):
     emptied: Annotated[tuple[str, ...], Since(18)] = ()
 
 
+@members_since(19, "MEND")
 class TransferStep(StrEnum):
     BEGIN = "Begin"  # a failover's wait is over
     COPY = "Copy"  # another round of copying ahead
@@ -98,6 +99,7 @@ class TransferStep(StrEnum):
     FAIL = "Fail"
     NOTE = "Note"  # only changes the message
     RESET = "Reset"  # the drain or the absence is over, so its failed attempts no longer count
+    MEND = "Mend"  # a failover repairs its standby from a snapshot
 
 
 @quick_frozen

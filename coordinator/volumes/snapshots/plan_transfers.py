@@ -15,7 +15,7 @@ from cloudless.coordinator.volumes.core.snapshots import snapshots_of
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby
 from cloudless.coordinator.volumes.core.table import TABLE, DeleteVolume
 from cloudless.coordinator.volumes.core.transfers import failures_of, has_transfer, leaves_on_drain, undecided
-from cloudless.coordinator.volumes.snapshots import key_holders, rules, starts
+from cloudless.coordinator.volumes.snapshots import key_holders, mending, rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, KeepVolumeCopy, TransferStep
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import stalled
 from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, Members, transfer_of
@@ -265,7 +265,8 @@ def _filling(state: State, members: Members, deadlines: Deadlines) -> Step | Non
     if not ready or not rules.may_switch(state, members):
         return None
     if transfer.phase is TransferPhase.SENDING:
-        return TransferStep.SWITCH, ""
+        step = mending.next_step(state, members, deadlines)
+        return None if step is None else (step, "")
     return _before_stop(state, members, deadlines)
 
 

@@ -20,7 +20,14 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadli
 from cloudless.core.model import NodeState, Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
-from cloudless.core.storage.volume_damage import FILES_MAX, INTACT, PATH_LENGTH_MAX, DamageReport, ScrubAction
+from cloudless.core.storage.volume_damage import (
+    FILES_MAX,
+    INTACT,
+    MEND_SCHEMA,
+    PATH_LENGTH_MAX,
+    DamageReport,
+    ScrubAction,
+)
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.snapshotschedule.model import TAKEN_BY
@@ -208,10 +215,11 @@ def _store(t: Transition, copy: PersistentVolume, scrub: VolumeScrub) -> None:
     t.put(TABLE, replace(copy, status=replace(copy.status, scrub=scrub)))
 
 
-def bounded(report: DamageReport) -> DamageReport:
+def bounded(report: DamageReport, *, schema: int) -> DamageReport:
     files = tuple(replace(each, path=each.path[-PATH_LENGTH_MAX:]) for each in report.files[:FILES_MAX])
+    lost = tuple(each[-PATH_LENGTH_MAX:] for each in report.missing_paths[:FILES_MAX] if schema >= MEND_SCHEMA)
     return DamageReport(
-        report.id[:64], files, max(len(files), report.count), max(0, report.missing), max(0, report.uncertain)
+        report.id[:64], files, max(len(files), report.count), max(0, report.missing), max(0, report.uncertain), lost
     )
 
 

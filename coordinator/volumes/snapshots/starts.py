@@ -12,7 +12,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.volumes.core.inventory import grouped, is_available, takes_snapshots
 from cloudless.coordinator.volumes.core.protection import wants_standby
-from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
+from cloudless.coordinator.volumes.core.snapshots import is_restorable, latest_snapshot, own_snapshots
 from cloudless.coordinator.volumes.core.standbys import is_current, latest_standby, standbys_of, sync_of, takes_sync
 from cloudless.coordinator.volumes.core.table import STANDBY_SCHEMA, TABLE
 from cloudless.coordinator.volumes.core.transfers import lease_ms
@@ -144,6 +144,11 @@ def failover_source(state: State, volume: PersistentVolume, to_node: str = "") -
     """The name of a snapshot, or else the node of a standby; both are empty if there is no copy. A standby on a
     sleeping node is awaited, because an older snapshot would lose more."""
     standby, snapshot = latest_standby(state, volume), latest_snapshot(state, volume)
+    if snapshot is not None and not is_restorable(state, snapshot):
+        same = (each for each in own_snapshots(state, volume) if each.status.history == snapshot.status.history)
+        whole = [each for each in same if is_restorable(state, each)]
+        has_standby = standby is not None and to_node in ("", standby.status.node_id)
+        snapshot = whole[-1] if whole else None if has_standby else snapshot
     if standby is not None and to_node in ("", standby.status.node_id):
         sync, taken = sync_of(standby), snapshot and snapshot.status
         if not taken or is_current(volume, standby):

@@ -17,7 +17,7 @@ from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import level
+from cloudless.coordinator.core.versions import level, schema_of_all
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
@@ -58,7 +58,8 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
     )
     if level(state) >= REVISIONS_SCHEMA:
         ids = status.damaged_snapshots[:_SNAPSHOTS_MAX]
-        status = replace(status, damage=status.damage and scrubs.bounded(status.damage), damaged_snapshots=ids)
+        damage = status.damage and scrubs.bounded(status.damage, schema=schema_of_all(state))
+        status = replace(status, damage=damage, damaged_snapshots=ids)
     else:
         status = replace(status, damage=None, repaired=0, damaged_snapshots=())
     if status.state is VolumeTaskState.RUNNING:

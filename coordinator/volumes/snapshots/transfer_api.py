@@ -21,7 +21,7 @@ from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.rpc.review import accepted, report
 from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.coordinator.volumes.core.transfers import shown, undecided
-from cloudless.coordinator.volumes.snapshots import rules, starts
+from cloudless.coordinator.volumes.snapshots import mending, rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, StartVolumeTransfer, TransferStep
 from cloudless.coordinator.volumes.snapshots.targets import TargetRequirements
 from cloudless.core.quick import quick_frozen
@@ -99,6 +99,10 @@ def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> Sta
 
 
 def warnings_for(state: State, command: StartVolumeTransfer) -> list[str]:
+    return [*mending.warnings(state, command), *_stranded(state, command)]
+
+
+def _stranded(state: State, command: StartVolumeTransfer) -> list[str]:
     """A user may fail over to a standby whose node cannot run the replicas, but must learn that they stay down."""
     if command.kind is not rules.FAILOVER or not command.direct:
         return []

@@ -20,7 +20,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.coordinator.volumes.core import generations, table
-from cloudless.coordinator.volumes.core.demand import copy_bytes
+from cloudless.coordinator.volumes.core.demand import capacity_for, copy_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes, is_available
 from cloudless.coordinator.volumes.core.protection import has_default_standby
 from cloudless.coordinator.volumes.core.snapshots import (
@@ -33,7 +33,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby, standby_on, sync_of
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
 from cloudless.coordinator.volumes.core.transfers import failures_of, undecided
-from cloudless.coordinator.volumes.snapshots import captures, mounts, rounds, scrubs
+from cloudless.coordinator.volumes.snapshots import captures, mending, mounts, rounds, scrubs
 from cloudless.coordinator.volumes.snapshots.commands import (
     AdvanceVolumeTransfer,
     KeepVolumeCopy,
@@ -57,8 +57,10 @@ from cloudless.coordinator.volumes.snapshots.rules import (
 )
 from cloudless.core.model import ReplicaPhase, Severity
 from cloudless.core.replacing import replace
+from cloudless.core.storage.volume_damage import MEND_SCHEMA
 from cloudless.core.syntax.quantity import format_bytes, format_duration
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+from cloudless.resources.volume.damage import described
 from cloudless.resources.volume.model import NO_PROTECTION, PersistentVolume, VolumePhase, VolumeStatus
 from cloudless.resources.volume.partial import damage_of
 from cloudless.resources.volume.standby import SyncRound, VolumeSync
@@ -120,7 +122,7 @@ def _startable(state: State, command: StartVolumeTransfer, name: str) -> Persist
 
 def _snapshot_that_fits(state: State, volume: PersistentVolume, name: str) -> VolumeSnapshot:
     snapshot = ready_snapshot(state, volume.metadata.namespace, name)
-    if (needed_bytes := snapshot.status.volume_size_bytes) > volume.status.size_bytes and not volume.status.thin:
+    if (needed_bytes := capacity_for(state, snapshot)) > volume.status.size_bytes and not volume.status.thin:
         raise FailedPrecondition(
             f"volume {volume.metadata.name} is smaller than the volume of snapshot {name}",
             reason="VolumeTooSmall",
@@ -331,6 +333,9 @@ def _switch(t: Transition, members: Members) -> None:
             text += f"; the copy on {transfer.from_node} is kept as volume {kept}" if kept else ""
             text += f"; {second_writer(transfer.from_node)}" if transfer.unfenced else ""
             table.emit(t, replace(volume, status=new), "failed_over", text, Severity.WARNING)
+        if new.damage is not None and versions.level(t.state) >= MEND_SCHEMA:
+            text = f"{described(new.damage.report)}; run `cloudlessctl volume repair {volume.metadata.name}`"
+            table.emit(t, replace(volume, status=new), "damaged", f"on {new.node_id}, {text}", Severity.ERROR)
         if lacks:
             text = lacks + (f"; the earlier contents are kept as volume {kept}" if kept else "")
             table.emit(t, replace(volume, status=new), "restored_partly", text, Severity.WARNING)
@@ -449,6 +454,7 @@ _STEPS: Final[Mapping[TransferStep, tuple[tuple[TransferPhase, ...], Callable[[T
     TransferStep.RESIZE: ((TransferPhase.COPYING, *PAUSED), _resize),
     TransferStep.STOP: ((TransferPhase.COPYING,), _stop),
     TransferStep.SEND: ((TransferPhase.STOPPING,), _send),
+    TransferStep.MEND: ((TransferPhase.SENDING,), mending.begin),
     TransferStep.SWITCH: ((TransferPhase.SENDING,), _switch),
 }
 

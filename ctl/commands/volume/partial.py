@@ -1,4 +1,4 @@
-"""Reports a restore that could not read every file."""
+"""Reports a restore that could not read every file, or whose copy was damaged."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ from collections.abc import Iterable
 from typing import Any
 
 from cloudless.errors import Corrupt
+from cloudless.resources.volume.damage import described, may_carry
 from cloudless.resources.volume.partial import damage_of
 
 
 def refuse_partial(volumes: Iterable[Any]) -> None:
     """Call it when a restore, clone or failover of these volumes has ended. Raises Corrupt (FilesDamaged)."""
-    causes = []
+    causes, volumes = [], list(volumes)
     for volume in volumes:
         status = volume.status
         if lacks := damage_of(status.fill):
@@ -26,3 +27,30 @@ def refuse_partial(volumes: Iterable[Any]) -> None:
             reason="FilesDamaged",
             remedy="copy those files from another snapshot, or restore that; see `cloudlessctl volume snapshots`",
         )
+    if damaged := [each for each in volumes if each.status.damage.report.id]:
+        first = damaged[0].metadata
+        raise Corrupt(
+            "; ".join(
+                f"volume/{one.metadata.name} is in service, but {described(one.status.damage.report)}"
+                for one in damaged
+            ),
+            reason="FilesDamaged",
+            remedy=f"`cloudlessctl volume repair {first.name} -n {first.namespace}` tries its other snapshots, and "
+            "`cloudlessctl backup restore-files` brings back an older version",
+        )
+
+
+def refuse_carried(volumes: Iterable[Any]) -> None:
+    """Takes the volumes as they were when their failover began. Raises Corrupt (FilesDamaged) if one was damaged before
+    its standby was made, which then has the damage without knowing."""
+    for volume in volumes:
+        status = volume.status
+        if status.transfer.direct and may_carry(status.damage, status.standby.copy, None):
+            good = status.damage.snapshots
+            raise Corrupt(
+                f"volume/{volume.metadata.name} is in service, but {described(status.damage.report)}, as it was before",
+                reason="FilesDamaged",
+                remedy=f"`cloudlessctl backup restore-files` can bring them back from snapshot {good[-1]}"
+                if good
+                else "no snapshot is older than the damage; replace the files with `cloudlessctl cp`",
+            )

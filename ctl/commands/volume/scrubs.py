@@ -103,14 +103,18 @@ def repair(
             volume = _run(app, name, action, source, timeout_ms, confirmed=yes)
             failures.append(volume.status.scrub.failure or f"{source} does not have the good version")
         for each in () if source else _sources(app, volume):
-            if volume.status.damage.report.count:
+            if volume.status.damage.report.count or volume.status.damage.report.missing_paths:
                 volume, failure = _try(app, volume, each, timeout_ms, confirmed=yes)
                 failures.append(failure)
-        result = f"repaired: {counted(before.count, 'file')}"
+        result = f"repaired: {counted(before.count + before.missing, 'file')}"
     if format != "table":
         formats.print_data(app, format, VOLUME.data(volume))
     if (left := volume.status.damage.report).id:
-        raise _unrepaired(volume, before.count - left.count, list(dict.fromkeys(filter(None, failures))))
+        raise _unrepaired(
+            volume,
+            before.count + before.missing - left.count - left.missing,
+            list(dict.fromkeys(filter(None, failures))),
+        )
     if format == "table":
         app.print(f"volume/{name} {result}")
 
@@ -198,7 +202,8 @@ def _require_whole(volume: Any, copies: list[Any], scrub_id: int) -> None:
 
 def _unrepaired(volume: Any, repaired: int, failures: list[str]) -> Corrupt:
     name, report = volume.metadata.name, volume.status.damage.report
-    cause = "; ".join(failures[:3]) or ("no copy has the good version" if report.count else "their names are not known")
+    is_named = report.count or report.missing_paths
+    cause = "; ".join(failures[:3]) or ("no copy has the good version" if is_named else "their names are not known")
     done = f"{counted(repaired, 'file')} repaired, but " if repaired > 0 else ""
     return Corrupt(
         f"volume/{name}: {done}{described(report)}: {cause}",

@@ -16,7 +16,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.following import TIMEOUT, Volume, Wait, follow
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.volume.partial import refuse_partial
+from cloudless.ctl.commands.volume.partial import refuse_carried, refuse_partial
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.replica.calls import list_workloads
@@ -128,12 +128,14 @@ def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeo
         _announce(app, request.name, group)
     if not confirmed:
         raise usage(f"nothing was changed: {'; '.join(unconfirmed)}", "add --yes to confirm")
+    started = members
     if wait:
         members = [ended(app, each, timeout_ms) for each in members]
     if format != "table":
         formats.print_data(app, format, {"volumes": [VOLUME.data(each) for each in members]})
     if wait and requests[0].kind != volume_pb2.TRANSFER_KIND_MOVE:
         refuse_partial(members)
+        refuse_carried(started)
     if format != "table":
         return
     for member in members:

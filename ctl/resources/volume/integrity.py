@@ -44,6 +44,7 @@ def damaged_files(status: Any) -> list[str]:
             for each in report.files
         ),
         *more,
+        *(f"{path} (missing)" for path in report.missing_paths),
     ]
 
 

@@ -86,6 +86,7 @@ from cloudless.testing.golden import default_standbys as golden_default_standbys
 from cloudless.testing.golden import image_digests as golden_image_digests
 from cloudless.testing.golden import last_lines as golden_last_lines
 from cloudless.testing.golden import master_keys as golden_master_keys
+from cloudless.testing.golden import mended_standbys as golden_mended_standbys
 from cloudless.testing.golden import node_ports as golden_node_ports
 from cloudless.testing.golden import node_releases as golden_node_releases
 from cloudless.testing.golden import notification_channels as golden_notification_channels
@@ -236,6 +237,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "schema_18": lambda: _encoded(golden_schema_18.commands()),
     "schema_19": lambda: _encoded(golden_schema_19.commands()),
     "read_back": lambda: _encoded(golden_read_back.commands()),
+    "mended_standbys": lambda: _encoded(golden_mended_standbys.commands()),
     "default_standbys": lambda: _encoded(golden_default_standbys.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},
 }

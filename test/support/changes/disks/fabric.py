@@ -32,7 +32,7 @@ from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.snapshots.task_api import report_entry
 from cloudless.core.model import AssignedVolume, Feature, NodeState
 from cloudless.core.replacing import replace
-from cloudless.core.storage.volume_damage import SCRUB_FEATURE
+from cloudless.core.storage.volume_damage import MEND_FEATURE, SCRUB_FEATURE
 from cloudless.core.storage.volume_tasks import CHECK_FEATURE, VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
 from cloudless.host.files import opened
@@ -62,7 +62,12 @@ class DiskFabric(SnapshotFabric):
         self.log_task: Callable[[str], None] = lambda line: None
         self.apply(AnnounceCoordinator("c1", "0.3.0", SCHEMA))
         for name in stores:
-            features = (*syncer().features, Feature(CHECK_FEATURE, True), Feature(SCRUB_FEATURE, True))
+            features = (
+                *syncer().features,
+                Feature(CHECK_FEATURE, True),
+                Feature(SCRUB_FEATURE, True),
+                Feature(MEND_FEATURE, True),
+            )
             self.join(name, info=replace(syncer(), features=features))
 
     def boot_id(self) -> str:

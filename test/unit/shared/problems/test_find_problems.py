@@ -20,6 +20,7 @@ from cloudless.api.v1 import (
 )
 from cloudless.problems.find import find_problems
 from cloudless.problems.model import Facts
+from cloudless.problems.rules import kept_copies
 from cloudless.problems.rules.backups import good_backup, metadata_survives
 
 HOUR_MS = 3_600_000
@@ -142,6 +143,20 @@ def test_volumes(given: Any, expected: dict[str, str]) -> None:
     nodes = [control_pb2.NodeView(node={"id": name, "state": state}) for name, state in states.items()]
     of_volume = {f"volume/shop/db/{reason}": severity for reason, severity in expected.items()}
     assert found(nodes=nodes, volumes=[given]) == {"node//down/NotReady": "error", **of_volume}
+
+
+@pytest.mark.parametrize("state", ["READY", "LOST"])
+def test_the_copy_that_a_failover_kept_is_named_once_its_node_is_back(state: str) -> None:
+    transfer = {"kind": "TRANSFER_KIND_FAILOVER", "copy": "db.kept-9", "snapshot_at_ms": NOW_MS - HOUR_MS}
+    used, kept = volume(node_id="new", transfer=transfer), volume("UNCLAIMED", kept_from="db", node_id="old")
+    kept.metadata.name = "db.kept-9"
+    nodes = [control_pb2.NodeView(node={"id": "old", "state": f"NODE_STATE_{state}"})]
+    named = list(kept_copies.problems(Facts(NOW_MS, nodes=nodes, volumes=[used, kept])))
+    assert len(named) == (state == "READY")
+    if named:
+        assert "db.kept-9 on old" in named[0].cause
+        assert "written there in the last 1h" in named[0].cause
+        assert found(nodes=nodes, volumes=[used, kept])["volume/shop/db/CopyKept/db.kept-9"] == "warning"
 
 
 @pytest.mark.parametrize(

@@ -6,10 +6,14 @@ from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
+from cloudless.coordinator.volumes.snapshots import starts
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
+from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for, warnings_for
 from cloudless.core.model import NodeState
-from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
+from cloudless.core.replacing import replace
+from cloudless.core.storage.volume_tasks import SnapshotCheck, VolumeTaskState, VolumeTaskStatus
 from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.errors import Corrupt
 from cloudless.problems.model import Facts
@@ -17,6 +21,7 @@ from cloudless.problems.rules import offsite
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import VolumeSource
 from cloudless.resources.volume.transfer import TransferKind
+from cloudless.resources.volumesnapshot.model import VolumeRepository
 from cloudless.testing.fakes.volume_fabric import GIB
 
 LACKS = "1 file is damaged in snapshot first, and only partly restored as NAME.damaged: photos/1.jpg"
@@ -65,3 +70,17 @@ def test_a_snapshot_without_a_readable_list_names_the_one_before_it(fabric):
     fabric.do(RecordVolumeTask("a", VolumeTaskStatus(task.id, VolumeTaskState.FAILED, reason="SnapshotCorrupt")))
     assert fabric.transfer("data").message.endswith("the one before it is first")
     assert fabric.read("data") == "two"
+
+
+def test_a_failover_passes_over_a_snapshot_that_is_known_to_be_damaged(fabric):
+    second = fabric.snapshot("data", "second")
+    repositories = fabric.state.table(VolumeRepository)
+    key = ("default", second.status.repository)
+    damaged = replace(repositories[key], check=SnapshotCheck(damaged_snapshots=("second",)))
+    state = fabric.state.with_table(REPOSITORIES, repositories.set(key, damaged), epoch=0)
+    assert starts.failover_source(fabric.state, fabric.volume("data")) == ("second", "")
+    assert starts.failover_source(state, fabric.volume("data")) == ("first", "")
+    asked = TransferVolumeRequest("default", "data", TransferKind.RESTORE, snapshot="second")
+    (warning,) = warnings_for(state, start_for(state, asked, now_ms=fabric.now_ms))
+    assert "second is known to be damaged" in warning
+    assert "first" in warning

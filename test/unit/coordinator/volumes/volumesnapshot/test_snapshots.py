@@ -5,11 +5,12 @@ import pytest
 from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.access.secrets.destinations import credentials_of
 from cloudless.coordinator.core.commands import AnnounceCoordinator, DeleteWorkload, RemoveNode, RestartWorkload
+from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.metrics.volume_snapshots import samples
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks, bucket_grants
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
-from cloudless.coordinator.volumes.snapshots import captures
+from cloudless.coordinator.volumes.snapshots import captures, starts
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot, RecordVolumeTask
 from cloudless.coordinator.volumes.snapshots.task_api import report_entry
 from cloudless.core.model import NodeState
@@ -295,3 +296,22 @@ def test_a_namespace_gets_only_its_share_of_the_snapshots_once_all_coordinators_
     assert "has its share" in fabric.apply(_ask("more")).result.message
     fabric.do(DeleteVolumeSnapshot("default", "s1"))
     fabric.snapshot("data", "more")
+
+
+@pytest.mark.parametrize("through", ["restore", "clone"])
+@pytest.mark.parametrize(("content_bytes", "reason"), [(21, ""), (150 * 2**20, "VolumeTooSmall")])
+def test_the_snapshot_of_a_volume_without_a_size_needs_room_only_for_its_files(fabric, through, content_bytes, reason):
+    fabric.do(AnnounceCoordinator("c1", "0.3.0", SCHEMA))
+    fabric.declare("thin", VolumeSpec(node="a"))
+    fabric.declare("small", VolumeSpec(160 * 2**20, "a"))
+    fabric.holds = lambda task: task.capture
+    fabric.do(_ask("first", "thin"))
+    fabric.settle()
+    (task,) = assigned_tasks(fabric.state, "a")
+    done = VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="r", epoch=task.capture.epoch)
+    fabric.do(RecordVolumeTask("a", replace(done, size_bytes=content_bytes, files=1)))
+    if through == "clone":
+        command = PutVolume(Metadata("copy", "default"), VolumeSpec(160 * 2**20, source=VolumeSource("first")))
+    else:
+        command = starts.restore(fabric.state, fabric.volume("small"), "first")
+    assert fabric.apply(command).result.reason == reason
