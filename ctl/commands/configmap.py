@@ -10,12 +10,13 @@ from typing import Annotated
 import typer
 
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, read_input, usage
+from cloudless.ctl.arguments import read_input, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.commands import kept_settings
 from cloudless.ctl.resources.configmap.resource import STUB
 from cloudless.errors import InvalidArgument
 
@@ -47,7 +48,8 @@ def create(
     """Create a config map, or replace all its values.
 
     A workload reads them as files from a volume such as `{name: conf, configMap: {name: web}}`, or as variables with
-    `envFrom: [{configMapRef: {name: web}}]`. Mounted files follow changes. Use a secret for passwords.
+    `envFrom: [{configMapRef: {name: web}}]`. Mounted files follow changes. Use a secret for passwords. Labels
+    stay, unless --label changes them or KEY- removes them.
 
     \b
     cloudlessctl configmap create web --from-file nginx.conf --from-file site.conf=prod/site.conf
@@ -70,12 +72,16 @@ def create(
             text[key] = value.decode()
         except UnicodeDecodeError:
             binary[key] = base64.b64encode(value).decode()
-    metadata = Metadata(name, app.namespace, pairs(labels, "--label"))
+    before = kept_settings.stored(app, STUB, name)
+    metadata = Metadata(name, app.namespace, kept_settings.labels_after(before, labels))
+    immutable = immutable or bool(before and before.spec.immutable)
     manifest = ConfigMapManifest("", 0, metadata, ConfigMapSpec(text, binary, immutable))
     for violation in manifest.violations():
         raise InvalidArgument(violation.message, remedy=violation.remedy)
     answer = STUB.put(app, manifest)
     app.print(f"configmap/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
+    dropped = {*before.spec.data, *before.spec.binary_data} - {*text, *binary} if before else ()
+    kept_settings.show(app, [immutable and "immutable"], metadata.labels, dropped=dropped)
 
 
 _DESCRIBE = "Show the keys of config maps, with a preview of each value.\n\n`get configmap NAME -o yaml` shows all."

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from cloudless.api import rpc
+from cloudless.api.v1 import control_pb2
 from cloudless.api.v1 import people_pb2 as pb
 from cloudless.core.syntax.quantity import parse_age
 from cloudless.ctl.app import App
@@ -24,7 +25,7 @@ from cloudless.errors import CloudlessError, Conflict, NotFound
 Name = Annotated[str, typer.Argument(metavar="NAME")]
 
 
-@command("invite")
+@command("invite", may_be_empty=("bindings",))
 def invite(
     app: App,
     *,
@@ -44,13 +45,23 @@ def invite(
     Without --role, the person is a guest who uses only such sites, or a device that you add. Browsers log in at the
     console, so it needs an address that they reach: run `user publish-console` once.
 
+    A repeated invitation keeps the roles, unless you give --role. With --role '', the person becomes a guest.
+
     \b
     cloudlessctl user invite ann --role operator@shop
     cloudlessctl user invite grandma
     cloudlessctl user invite ann --reset
     """
     ttl_ms = positive(parse_age, ttl, "--ttl") if ttl else 0
-    request = pb.InvitePersonRequest(name=name, bindings=role_bindings(app, bindings), ttl_ms=ttl_ms, reset=reset)
+    if reset and "" in bindings:
+        raise usage(
+            "--reset cannot take all roles away", f"run `cloudlessctl user remove {name}`, and invite them again"
+        )
+    wanted = role_bindings(app, [each for each in bindings if each])
+    if not (bindings or reset):
+        users = rpc.ListUsers(app.client, control_pb2.ListUsersRequest()).users
+        wanted = [one for user in users if user.name == name and not user.revoked for one in user.bindings]
+    request = pb.InvitePersonRequest(name=name, bindings=wanted, ttl_ms=ttl_ms, reset=reset)
     answer = rpc.InvitePerson(app.client, request)
     formats.print_result(app, format, formats.plain(answer), answer.link)
     has = roles(answer.person.bindings) or "no role (a guest)"

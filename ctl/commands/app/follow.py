@@ -12,34 +12,38 @@ from cloudless.api import rpc
 from cloudless.api.v1 import app_git_pb2, app_pb2, secret_pb2
 from cloudless.changes.finding import Reason
 from cloudless.core.syntax.labels import GIT_OF
+from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, read_input, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands import kept_settings
 from cloudless.ctl.commands.app import webhook as webhooks
 from cloudless.ctl.commands.app.revisions import Name
 from cloudless.ctl.commands.app.sync import Wait, settle
 from cloudless.ctl.resources.app.resource import STUB
+from cloudless.ctl.resources.secret.resource import STUB as SECRETS
 from cloudless.errors import NotFound
 from cloudless.git_follower import settings as app_git
 from cloudless.resources.app import git
 
 _FILE_BYTES_MAX: Final = 256 * 2**10
+_RESETTABLE: Final = ("branch", "tag", "path", "files", "profiles", "username", "host_keys", "builder_image")
 
 
 def _text(flag: str, metavar: str, help: str) -> Any:
     return typer.Option(flag, metavar=metavar, help=help, show_default=False)
 
 
-@command("follow")
+@command("follow", may_be_empty=_RESETTABLE)
 def follow(
     app: App,
     *,
     name: Name,
     url: Annotated[str, typer.Argument(metavar="[URL]", help="https://HOST/PATH or git@HOST:PATH.")] = "",
-    branch: Annotated[str, _text("--branch", "NAME", "Default: the repository's default branch.")] = "",
-    tag: Annotated[str, _text("--tag", "NAME", "Follow this tag instead of a branch.")] = "",
-    path: Annotated[str, _text("--path", "DIR", "The project's directory in the repository.")] = "",
+    branch: Annotated[str | None, _text("--branch", "NAME", "Default: the repository's default branch.")] = None,
+    tag: Annotated[str | None, _text("--tag", "NAME", "Follow this tag instead of a branch.")] = None,
+    path: Annotated[str | None, _text("--path", "DIR", "The project's directory in the repository.")] = None,
     files: Annotated[
         tuple[str, ...], typer.Option("-f", "--file", metavar="FILE", help="A file in that directory; repeatable.")
     ] = (),
@@ -47,7 +51,9 @@ def follow(
     env_file: Annotated[str, options.path("--env-file", help="Local variables, to append to the project's .env.")] = "",
     deploy_key: Annotated[str, options.path("--deploy-key", help="A private SSH key. Default: a new one.")] = "",
     token_file: Annotated[str, options.path("--token-file", help="An access token for HTTPS; - is stdin.")] = "",
-    username: Annotated[str, _text("--username", "NAME", "The user of the token, if the server needs one.")] = "",
+    username: Annotated[
+        str | None, _text("--username", "NAME", "The user of the token, if the server needs one.")
+    ] = None,
     host_keys: Annotated[
         tuple[str, ...], _text("--host-key", "SHA256:...", "The SSH server's fingerprint. Default: the first seen.")
     ] = (),
@@ -58,7 +64,9 @@ def follow(
     webhook_host: Annotated[
         str, _text("--webhook-host", "HOST", "Publish only the webhook at this host name, with a public certificate.")
     ] = "",
-    builder_image: Annotated[str, _text("--builder-image", "IMAGE", "The image with buildah that runs `build:`.")] = "",
+    builder_image: Annotated[
+        str | None, _text("--builder-image", "IMAGE", "The image with buildah that runs `build:`.")
+    ] = None,
     wait: Wait = True,
     timeout: options.Timeout = "1h",
     format: options.DataOutput = "table",
@@ -68,7 +76,8 @@ def follow(
     A node polls the repository, builds the services that have `build:`, and applies each new commit with your rights.
     An invalid commit changes nothing, and one that would lose data or undo a restriction waits for `app approve`.
 
-    Run it again to change some settings; the others stay. Credentials and variables are stored as secrets.
+    Run it again to change some settings; the others stay, and an empty value such as --path '' resets one. Credentials
+    and variables are stored as secrets.
 
     \b
     cloudlessctl app follow shop https://git.example.org/team/shop.git --env-file shop.env
@@ -82,15 +91,20 @@ def follow(
     if not (url or source.url):
         raise usage(f"app {name} follows no repository yet", "give the repository's URL")
     address = app_git.move(source, url or source.url)
-    source.path = path or source.path
-    source.builder_image = builder_image or source.builder_image
-    source.branch, source.tag = (branch, tag) if branch or tag else (source.branch, source.tag)
+    source.path = source.path if path is None else path
+    source.builder_image = source.builder_image if builder_image is None else builder_image
+    if branch or tag:
+        source.branch, source.tag = branch or "", tag or ""
+    source.branch, source.tag = "" if branch == "" else source.branch, "" if tag == "" else source.tag
     for given, field in ((files, source.files), (profiles, source.profiles), (host_keys, source.host_keys)):
-        field[:] = given or list(field)
+        field[:] = list(filter(None, given or field))
     if interval:
         source.interval_ms = positive_duration_ms(interval, "--interval")
 
     credentials = _credentials(address, deploy_key, token_file, username)
+    if token_file and username is None and _has_username(app, source.credentials_secret):
+        remedy = "give --username NAME again, or --username '' for none"
+        raise usage("the earlier token has a username, which cannot be read back", remedy)
     written, public_key = app_git.secrets_for(name, source, credentials, _read(env_file) if env_file else None)
     if webhook_host:
         if webhook is False:
@@ -109,6 +123,8 @@ def follow(
         rpc.SyncApp(app.client, sync)
     tell = app.print if format == "table" else app.note
     tell(f"app/{name} follows {source.url}")
+    if settings := _settings(source):
+        tell(f"  {settings}")
     if webhook or webhook_host:
         tell("\n".join(webhooks.described(app, name)))
     if webhook:
@@ -134,6 +150,22 @@ def unfollow(app: App, *, name: Name) -> None:
     request.spec.ClearField("git")
     _write(app, item, request, {})
     app.print(f"app/{name} follows no repository")
+
+
+def _settings(source: app_git_pb2.AppGitSource) -> str:
+    named = {
+        "branch": source.branch,
+        "tag": source.tag,
+        "path": source.path,
+        "files": ", ".join(source.files),
+        "profiles": ", ".join(source.profiles),
+        "host keys": ", ".join(source.host_keys),
+        "builder image": source.builder_image,
+        "polled every": source.interval_ms and format_duration(source.interval_ms),
+        "credentials in secret": source.credentials_secret,
+        "variables in secret": source.env_secret,
+    }
+    return "; ".join(f"{name} {value}" for name, value in named.items() if value)
 
 
 def _read(name: str) -> bytes:
@@ -171,6 +203,11 @@ def _write(app: App, item: Any, request: Any, written: dict[str, dict[str, bytes
             rpc.DeleteSecret(app.client, delete)
 
 
+def _has_username(app: App, secret: str) -> bool:
+    found = kept_settings.stored(app, SECRETS, secret) if secret else None
+    return found is not None and any(entry.key == git.USERNAME for entry in found.entries)
+
+
 def _secrets(source: app_git_pb2.AppGitSource) -> set[str]:
     return {source.credentials_secret, source.env_secret, source.webhook_secret} - {""}
 
@@ -183,10 +220,10 @@ def _is_own(app: App, name: str, secret: str) -> bool | None:
     return None
 
 
-def _credentials(address: git.Address, deploy_key: str, token_file: str, username: str) -> dict[str, bytes]:
+def _credentials(address: git.Address, deploy_key: str, token_file: str, username: str | None) -> dict[str, bytes]:
     if (deploy_key and address.scheme != "ssh") or (token_file and not address.scheme.startswith("http")):
         raise usage("--deploy-key is for an SSH URL, and --token-file for an HTTP URL", "use the other URL or flag")
-    if username and not token_file:
+    if username is not None and not token_file:
         raise usage("--username needs --token-file")
     if deploy_key:
         return {git.SSH_KEY: _checked_key(_read(deploy_key))}

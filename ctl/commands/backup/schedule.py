@@ -27,7 +27,7 @@ _OF_NAMESPACE: Final = "all-volumes"
 _DAY_MS: Final = 86_400_000
 
 
-@command("schedule")
+@command("schedule", may_be_empty=("to",))
 def schedule(
     app: App,
     *,
@@ -38,7 +38,10 @@ def schedule(
         int, typer.Option("--keep", metavar="N", min=0, max=KEEP_MAX, help="Snapshots to keep.  [default: 7]")
     ] = 0,
     time_zone: Annotated[str, typer.Option("--time-zone", metavar="ZONE", help="Of SCHEDULE.  [default: UTC]")] = "",
-    to: Annotated[str, typer.Option("--to", metavar="s3://BUCKET[/PREFIX]", help="An external bucket.")] = "",
+    to: Annotated[
+        str | None,
+        typer.Option("--to", metavar="s3://BUCKET[/PREFIX]", help="An external bucket. '': the default place."),
+    ] = None,
     endpoint: Annotated[str, typer.Option("--endpoint", metavar="URL", help="Its S3 service.")] = "",
     region: Annotated[str, typer.Option("--region", metavar="NAME", help="Its region.  [default: us-east-1]")] = "",
     secret: Annotated[
@@ -67,9 +70,13 @@ def schedule(
     if app_name and volume:
         raise usage("--app and --volume are mutually exclusive", "give one of them")
     given = volume_pb2.SnapshotPolicy(schedule=cron, time_zone=time_zone, keep=keep)
-    if to or endpoint or region or secret:
+    if to == "":
+        if endpoint or region or secret:
+            raise usage("--to '' takes no --endpoint, --region or --secret", "leave them out")
+        given.destination.SetInParent()
+    elif to or endpoint or region or secret:
         given.destination.MergeFrom(volume_pb2.SnapshotDestination(endpoint=endpoint, region=region, secret=secret))
-        given.destination.bucket, _, given.destination.prefix = to.removeprefix("s3://").partition("/")
+        given.destination.bucket, _, given.destination.prefix = (to or "").removeprefix("s3://").partition("/")
     days = {each.metadata.name: each.status.snapshot_days for each in VOLUMES.items(app, Query(app.namespace))[0]}
     names = _set_for_volume(app, volume, given) if volume else _set_for_all(app, app_name, given)
     _report(app, [each for each in VOLUMES.items(app, Query(app.namespace))[0] if each.metadata.name in names], days)
@@ -77,12 +84,20 @@ def schedule(
 
 def _merge(policy: volume_pb2.SnapshotPolicy, given: volume_pb2.SnapshotPolicy) -> None:
     policy.MergeFrom(given)  # empty values change nothing
-    if given.HasField("destination"):
+    if given.HasField("destination") and not given.destination.ByteSize():
+        policy.ClearField("destination")
+    elif given.HasField("destination"):
         where = policy.destination
         if given.destination.bucket:
             where.prefix = given.destination.prefix
         if not (where.bucket and where.endpoint and where.secret):
             raise usage("an external bucket needs --to, --endpoint and --secret", "see `backup schedule --help`")
+
+
+def _described(policy: volume_pb2.SnapshotPolicy) -> str:
+    outside = location_of(policy.destination)
+    parts = [f"at '{policy.schedule}' {policy.time_zone or 'UTC'}", f"keeps {counted(policy.keep or KEEP, 'snapshot')}"]
+    return "  " + "; ".join(parts + ([f"to {outside}, with secret {policy.destination.secret}"] if outside else []))
 
 
 def _set_for_volume(app: App, name: str, given: volume_pb2.SnapshotPolicy) -> Collection[str]:
@@ -96,6 +111,7 @@ def _set_for_volume(app: App, name: str, given: volume_pb2.SnapshotPolicy) -> Co
         policy.MergeFrom(volume.spec.snapshots)
     _merge(policy, given)
     app.print(f"volume/{name} {rpc.PutVolume(app.client, request).changed}")
+    app.print(_described(policy))
     return [name]
 
 
@@ -113,6 +129,7 @@ def _set_for_all(app: App, app_name: str, given: volume_pb2.SnapshotPolicy) -> C
     _merge(request.spec.snapshots, given)
     answer = rpc.PutSnapshotSchedule(app.client, request)
     app.print(f"snapshotschedule/{request.metadata.name} {answer.changed}")
+    app.print(_described(request.spec.snapshots))
     if volumes := answer.snapshotschedule.volumes:
         app.print(f"It covers {counted(len(volumes), 'volume')}: {listed(volumes)}. See `cloudlessctl backup status`.")
     else:

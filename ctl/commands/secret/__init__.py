@@ -10,12 +10,13 @@ from typing import Annotated
 import typer
 
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, read_input, usage
+from cloudless.ctl.arguments import read_input, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.commands import kept_settings
 from cloudless.ctl.commands.secret import access, master_key, versions
 from cloudless.ctl.commands.secret.versions import Expires, Immutable
 from cloudless.ctl.resources.secret.resource import STUB
@@ -25,19 +26,24 @@ secret = group("secret", "Manage secrets and their master key.")
 _Labels = Annotated[tuple[str, ...], options.label("secret")]
 _Audiences = Annotated[
     tuple[str, ...],
-    typer.Option("--audience", metavar="NAME", help="Workload or token audience that may read it; repeatable."),
+    typer.Option(
+        "--audience", metavar="NAME", help="Workload or token audience that may read it; repeatable. '': none."
+    ),
 ]
-create = group("create", "Create a secret, or replace its values.")
+create = group("create", "Create a secret, or replace its values. Settings that you do not name stay.")
 
 
-@command("registry")
+@command("registry", may_be_empty=("audiences",))
 def registry(
     app: App,
     *,
     name: Annotated[str, typer.Argument(metavar="NAME")],
     server: Annotated[
-        str, typer.Option("--server", metavar="HOST[/PATH]", help="Registry host, with an optional path prefix.")
-    ] = "docker.io",
+        str,
+        typer.Option(
+            "--server", metavar="HOST[/PATH]", help="Registry host, with an optional path prefix.  [default: docker.io]"
+        ),
+    ] = "",
     username: Annotated[str, typer.Option("--username", metavar="NAME", help="Registry username.")] = "",
     password_stdin: Annotated[
         bool, typer.Option("--password-stdin", help="Read the password from stdin instead of prompting.")
@@ -52,7 +58,8 @@ def registry(
 ) -> None:
     """Create or replace registry credentials.
 
-    They are used to pull the images of workloads that name the secret in spec.imagePullSecrets.
+    They are used to pull the images of workloads that name the secret in spec.imagePullSecrets. A new password
+    keeps the server and the username, unless you give them.
 
     \b
     cloudlessctl secret create registry regcred --server ghcr.io --username bot --password-stdin < token.txt
@@ -63,20 +70,26 @@ def registry(
 
     if file and (username or password_stdin):
         raise usage("--from-file already provides usernames and passwords", "leave out --username and --password-stdin")
+    before = None if file or (server and username) else kept_settings.stored(app, STUB, name)
+    keeps = before is not None and any(entry.key == registries.USERNAME for entry in before.entries)
     if file:
         data = {registries.CONFIG: read_input(file)}
-    elif not username:
+    elif not (username or keeps):
         raise usage("no username was given", "give --username and --password-stdin, or --from-file")
+    elif keeps and (audiences or before.audiences or before.type != REGISTRY):  # then no single value can change
+        raise usage(f"this replaces all values of secret {name}", "give --server and --username too")
     else:
-        data = {
-            registries.SERVER: server.encode(),
-            registries.USERNAME: username.encode(),
-            registries.PASSWORD: _password(from_stdin=password_stdin),
-        }
+        given = {registries.SERVER: server or ("" if keeps else "docker.io"), registries.USERNAME: username}
+        data = {key: text.encode() for key, text in given.items() if text}
+        data[registries.PASSWORD] = _password(from_stdin=password_stdin)
+        if keeps:
+            versions.change(app, name, labels=labels, immutable=immutable, expires=expires, data=data)
+            app.print(f"  it keeps its {' and '.join(key for key in given if key not in data)}")
+            return
     _put(app, name, labels, REGISTRY, data, audiences=audiences, immutable=immutable, expires=expires)
 
 
-@command("generic")
+@command("generic", may_be_empty=("audiences",))
 def generic(
     app: App,
     *,
@@ -100,7 +113,8 @@ def generic(
 ) -> None:
     """Create or replace a secret with arbitrary values.
 
-    A workload reads them as files from a volume such as `{name: db, secret: {name: db}}`.
+    A workload reads them as files from a volume such as `{name: db, secret: {name: db}}`. The labels, audiences and
+    expiry of an existing secret stay, unless a flag changes them; --label KEY- removes a label.
 
     \b
     cloudlessctl secret create generic db --from-file password.txt --from-file ca=/etc/ssl/db-ca.pem
@@ -126,7 +140,7 @@ def generic(
     _put(app, name, labels, OPAQUE, data, audiences=audiences, immutable=immutable, expires=expires)
 
 
-@command("tls")
+@command("tls", may_be_empty=("audiences",))
 def tls(
     app: App,
     *,
@@ -171,15 +185,22 @@ def _put(
     from cloudless.core.spec import Metadata
     from cloudless.resources.secret.manifest import SecretManifest
 
-    metadata = Metadata(name, app.namespace, pairs(labels, "--label"))
+    before = kept_settings.stored(app, STUB, name)
+    metadata = Metadata(name, app.namespace, kept_settings.labels_after(before, labels))
     expires_at_ms = versions.expiry_ms(app, expires) if expires else 0
+    audiences = tuple(filter(None, audiences or (before.audiences if before else ())))
+    if before is not None:
+        immutable = immutable or before.immutable
+        expires_at_ms = expires_at_ms if expires else versions.kept_expiry_ms(app, before)
     document = SecretManifest("the command", 0, metadata, type, data, audiences, immutable, expires_at_ms)
     app.fabric.check_schemas([document])  # an older one would store the secret without its restrictions
     answer = STUB.put(app, document)
     app.print(f"secret/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
+    dropped = {entry.key for entry in before.entries} - data.keys() if before else ()
+    versions.show_settings(app, answer.secret, dropped=dropped)
     if answer.removed_audiences:
         rest = "" if audiences else "; every workload of the namespace may use it now"
-        app.note(f"warning: audiences not repeated were removed: {', '.join(answer.removed_audiences)}{rest}")
+        app.note(f"warning: these audiences were removed: {', '.join(answer.removed_audiences)}{rest}")
 
 
 def _lines(file: str) -> Iterator[tuple[str, bytes]]:

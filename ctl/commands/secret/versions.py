@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, Final
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -14,6 +15,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import label_changes, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands import kept_settings
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.secret.resource import expiry, size
@@ -51,10 +53,25 @@ def update(
     """
     if not (labels or audiences or immutable or expires):
         raise usage("no change was given", "give --label, --remove-audience, --immutable or --expires")
+    change(app, name, labels=labels, audiences=audiences, immutable=immutable, expires=expires, data={})
+
+
+def change(
+    app: App,
+    name: str,
+    *,
+    labels: tuple[str, ...],
+    audiences: tuple[str, ...] = (),
+    immutable: bool,
+    expires: str,
+    data: Mapping[str, bytes],
+) -> None:
+    """Sets the keys of `data`, and keeps the others. `audiences` are removed."""
     set_labels, remove_labels = label_changes(labels)
     request = secret_pb2.UpdateSecretRequest(
         namespace=app.namespace,
         name=name,
+        set_data=data,
         set_labels=set_labels,
         remove_labels=remove_labels,
         remove_audiences=audiences,
@@ -63,6 +80,21 @@ def update(
     )
     answer = rpc.UpdateSecret(app.client, request)
     app.print(f"secret/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
+    show_settings(app, answer.secret)
+
+
+def kept_expiry_ms(app: App, secret: Any) -> int:
+    """Returns the expiry of new values. One that has passed would make them unusable."""
+    if 0 < secret.expires_at_ms <= app.clock.now_ms():
+        app.note("warning: the secret had expired, and its new values never do; to change that, give --expires")
+        return 0
+    return int(secret.expires_at_ms)
+
+
+def show_settings(app: App, secret: Any, *, dropped: Iterable[str] = ()) -> None:
+    readers = secret.audiences and f"only for {', '.join(secret.audiences)}"
+    ends = secret.expires_at_ms and f"expires {expiry(secret.expires_at_ms, app.clock.now_ms())}"
+    kept_settings.show(app, [readers, ends, secret.immutable and "immutable"], secret.metadata.labels, dropped=dropped)
 
 
 @command("history")

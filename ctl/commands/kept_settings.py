@@ -1,0 +1,33 @@
+"""Keeps the settings of a secret or config map that a repeated `create` does not name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import label_changes
+from cloudless.errors import NotFound
+
+
+def stored(app: App, stub: Any, name: str) -> Any:
+    """Returns the resource, or None."""
+    try:
+        return stub.get(app, app.namespace, name)
+    except NotFound:
+        return None
+
+
+def labels_after(before: Any, flags: Iterable[str]) -> dict[str, str]:
+    changed, removed = label_changes(flags)
+    labels = {**(before.metadata.labels if before else {}), **changed}
+    return {key: value for key, value in labels.items() if key not in removed}
+
+
+def show(app: App, settings: Iterable[object], labels: Mapping[str, str], *, dropped: Iterable[str]) -> None:
+    """Prints the settings that are not empty, and warns of the keys that the new values lack."""
+    pairs = ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
+    if parts := [str(each) for each in (*settings, pairs and f"labels {pairs}") if each]:
+        app.print(f"  {'; '.join(parts)}")
+    if keys := sorted(dropped):
+        app.note(f"warning: the new values replace all earlier ones, so these keys are gone: {', '.join(keys)}")
