@@ -81,6 +81,6 @@ def warnings(state: State, command: StartVolumeTransfer) -> Iterator[str]:
         if source is not None and is_usable(source) and not is_restorable(state, source):
             whole = [each.metadata.name for each in own if is_restorable(state, each)]
             yield f"snapshot {snapshot} is known to be damaged" + (f"; {whole[-1]} is not" if whole else "")
-        at_ms = source.status.finished_at_ms if source else None
-        if (standby or source) and may_carry(volume.status.damage, (standby or source).metadata.name, at_ms):
-            yield f"in volume {name}, {described(volume.status.damage.report)}, and its copy may have the same damage"
+        used, damage = standby or source, volume.status.damage
+        if used and damage and may_carry(damage, used.metadata.name, source.status.finished_at_ms if source else None):
+            yield f"in volume {name}, {described(damage.report)}, and its copy may have the same damage"

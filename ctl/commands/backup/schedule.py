@@ -94,7 +94,7 @@ def _merge(policy: volume_pb2.SnapshotPolicy, given: volume_pb2.SnapshotPolicy) 
             raise usage("an external bucket needs --to, --endpoint and --secret", "see `backup schedule --help`")
 
 
-def _described(policy: volume_pb2.SnapshotPolicy) -> str:
+def _described(policy: Any) -> str:
     outside = location_of(policy.destination)
     parts = [f"at '{policy.schedule}' {policy.time_zone or 'UTC'}", f"keeps {counted(policy.keep or KEEP, 'snapshot')}"]
     return "  " + "; ".join(parts + ([f"to {outside}, with secret {policy.destination.secret}"] if outside else []))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -70,7 +70,7 @@ def registry(
 
     if file and (username or password_stdin):
         raise usage("--from-file already provides usernames and passwords", "leave out --username and --password-stdin")
-    before = None if file or (server and username) else kept_settings.stored(app, STUB, name)
+    before: Any = None if file or (server and username) else kept_settings.stored(app, STUB, name)
     keeps = before is not None and any(entry.key == registries.USERNAME for entry in before.entries)
     if file:
         data = {registries.CONFIG: read_input(file)}

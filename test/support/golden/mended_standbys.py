@@ -22,7 +22,7 @@ def commands() -> Iterator[Entry]:
     """The actor and command of each entry, from index 1. Append only."""
     yield "coordinator/c1", c.AnnounceCoordinator("c1", "0.4.0", 19)
     for actor, command in itertools.islice(default_standbys.commands(), 1, 11):  # until the standby exists
-        if isinstance(command, c.ReportNode):
+        if isinstance(command, c.ReportNode) and command.device is not None:
             features = (*command.device.features, m.Feature(MEND_FEATURE, True))
             yield actor, replace(command, device=replace(command.device, features=features))
         else:
