@@ -1,7 +1,8 @@
 """Names the entries that a standby has lost, and brings them back from a snapshot.
 
 The checksums know a file only by its inode, so a standby also lists the paths that it has received. A lost file is
-replaced only by a version with the same size and mtime. Every function blocks and raises CloudlessError and OSError.
+replaced only by a version with the same path, size and mtime.
+Every function blocks and raises CloudlessError and OSError.
 """
 
 from __future__ import annotations
@@ -57,15 +58,11 @@ def bring_back(checksums: Checksums, tree: Tree, repository: Repository, snapsho
         return
     entries, left = repository.entries(root := repository.root(snapshot)), []
     by_path = {each.path: each for each in entries}
-    by_version = {_version(each, entries): each for each in entries if each.pieces}  # finds a file that was renamed
     for text, version, found_mtime_ns in lost:
         path = tuple(text.encode("latin-1").split(b"/"))
         if (status := _status(tree, path)) is not None and status.st_mtime_ns != found_mtime_ns:
             continue
-        entry = by_path.get(path)
-        if entry is None or _version(entry, entries) != version:
-            entry = by_version.get(version)
-        if entry is not None:
+        if (entry := by_path.get(path)) is not None and _version(entry, entries) == version:
             entry = replace(entry if entry.link is None else entries[entry.link], parents=path[:-1], name=path[-1])
             with unless_changed(), contextlib.suppress(FileExistsError, IsADirectoryError):
                 if _create(tree, entry, repository, root, replacing=status is not None):

@@ -282,6 +282,34 @@ def test_a_scrub_mends_the_standby_and_the_volume_is_repaired_from_each_copy(
     fabric.ctl("delete", "volume", "album", "--wait", *TIMEOUT)
 
 
+@pytest.mark.soak
+def test_a_failover_brings_back_what_its_standby_lost_and_names_the_rest(fabric: LocalFabric, tmp_path: Path) -> None:
+    (photo := tmp_path / "photo.jpg").write_bytes(os.urandom(100_000))
+    apply(fabric, "Volume", "films", {"size": "32Mi", "node": "n1"}, "--wait")
+    fabric.ctl("cp", str(photo), "volume/films:/older.jpg")
+    fabric.ctl("volume", "snapshot", "films", "--name", "films-good", *TIMEOUT)
+    fabric.ctl("cp", str(photo), "volume/films:/newer.jpg")
+    apply(fabric, "Volume", "films", {"size": "32Mi", "node": "n1", "standby": {"interval": "1h"}})
+    fabric.wait_for(lambda: int(status(fabric, "films")["standby"]["syncedAtMs"]), what="the standby")
+    fabric.stop("agent-n1")
+    (older,) = fabric.directory.glob("agents/n2/persistent/*/mount/data/older.jpg")
+    for each in (older, older.with_name("newer.jpg")):
+        each.unlink()
+    fabric.wait_for(lambda: "n1" not in fabric.ready_nodes(), what="the node's absence", timeout_s=180)
+
+    result = fabric.ctl("volume", "failover", "films", "--now", "--yes", *TIMEOUT, check=False)
+    assert (result.returncode, "1 file is missing or altered: /newer.jpg" in result.stderr) == (1, True), result.stderr
+    assert older.read_bytes() == photo.read_bytes()
+    fabric.ctl("cp", str(photo), "volume/films:/newer.jpg")
+    assert "repaired: 1 file" in fabric.ctl("volume", "repair", "films").stdout
+
+    fabric.start_agent(NODES["n1"])
+    kept = status(fabric, "films")["transfer"]["copy"]
+    fabric.wait_for(lambda: kept in fabric.ctl("doctor", check=False).stdout, what="the kept copy in doctor")
+    fabric.ctl("delete", "volumesnapshot", "films-good")
+    fabric.ctl("delete", "volume", "films", kept, "--wait", *TIMEOUT)
+
+
 def test_a_default_schedule_protects_a_volume_and_its_check_finds_damage(fabric: LocalFabric, tmp_path: Path) -> None:
     def ctl(*words: str, stdin: str | None = None) -> str:
         return str(fabric.ctl(*words, "-n", "shop", stdin=stdin).stdout)
