@@ -1,4 +1,4 @@
-"""A restore point in a real S3 server brings an app back as it was: its data, its size, its protection and its rules."""
+"""A restore point in a real S3 server brings an app back as it was: its data, size, protection and rules."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from cloudless.testing.storage import shop
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("restore-points"), pytest.mark.timeout(900)]
 
 BY_HAND = """
-{apiVersion: cloudless.dev/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {selector: {}, ingress: {allow: []}}}
+{apiVersion: cloudless.dev/v1, kind: NetworkPolicy, metadata: {name: closed},
+  spec: {selector: {}, ingress: {allow: []}}}
 ---
 {apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: outside}, spec: {size: 32Mi}}
 """
