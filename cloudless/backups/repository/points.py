@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from cloudless.api.v1.app_backup_pb2 import AppBackupSnapshot
+from cloudless.api.v1.app_backup_pb2 import AppBackupSnapshot, AppBackupVolume
 from cloudless.backups.repository import app_copies, catalog
 from cloudless.backups.repository.about import APP, VOLUME
 from cloudless.backups.repository.catalog import Stored
@@ -87,6 +87,14 @@ def data_of(found: Sequence[Stored], copy: Stored, source: str, *, created_at_ms
         warning = f"{source} had no snapshot when copy {copy.id} was made, so its first later one is used"
         return Paired(catalog.only(found, later[:1], source), warning)
     return Paired(None)
+
+
+def real_size(volume: AppBackupVolume, source: Stored | None) -> int:
+    """Returns 0 for a volume that grows as it fills. A deployment states the size of its files again, although a volume
+    that was resized keeps its space."""
+    if not volume.spec.size_bytes:
+        return 0
+    return max(volume.spec.size_bytes, volume.size_bytes, source.about.volume_size_bytes if source else 0)
 
 
 def lacking(found: Sequence[Stored], copy: Stored, *, is_exact: bool) -> list[str]:

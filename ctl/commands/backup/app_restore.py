@@ -83,7 +83,7 @@ class AppRestore:
         self._forget_absent_nodes(nodes)
         sources = {each.metadata.name: self._source(each) for each in backup.volumes}
         for volume in backup.volumes:
-            volume.spec.size_bytes = _real_size(volume, sources[volume.metadata.name])
+            volume.spec.size_bytes = points.real_size(volume, sources[volume.metadata.name])
         app_protection.keep_placement(backup)
         request = self._request()
         rpc.ApplyApp(app.client, _dry(request))  # a missing grant or quota must not wait for a long download
@@ -284,14 +284,6 @@ class AppRestore:
 
     def _when(self, source: Stored) -> str:
         return instant_and_age(source.about.taken_at_ms, self.app.clock.now_ms())
-
-
-def _real_size(volume: AppBackupVolume, source: Stored | None) -> int:
-    """Returns 0 for a volume that grows as it fills. A deployment states the size of its files again, although a volume
-    that was resized keeps its space."""
-    if not volume.spec.size_bytes:
-        return 0
-    return max(volume.spec.size_bytes, volume.size_bytes, source.about.volume_size_bytes if source else 0)
 
 
 def absent_images(references: Sequence[str], images: Sequence[Any]) -> list[str]:

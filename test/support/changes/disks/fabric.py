@@ -10,7 +10,7 @@ import socket
 import subprocess
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
@@ -29,6 +29,7 @@ from cloudless.backups.repository.repository import Reference, Repository
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
+from cloudless.coordinator.volumes.snapshots import results, task_api
 from cloudless.coordinator.volumes.snapshots.task_api import report_entry
 from cloudless.core.model import AssignedVolume, Feature, NodeState
 from cloudless.core.replacing import replace
@@ -36,7 +37,10 @@ from cloudless.core.storage.volume_damage import MEND_FEATURE, SCRUB_FEATURE
 from cloudless.core.storage.volume_tasks import CHECK_FEATURE, VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
 from cloudless.host.files import opened
+from cloudless.resources.volumesnapshot.model import VolumeRepository
 from cloudless.s3 import probe
+from cloudless.testing.changes.disks.target import Target, external_key
+from cloudless.testing.fakes.fabric_model import NAMESPACE
 from cloudless.testing.fakes.s3 import MemoryObjects
 from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric, syncer
 from cloudless.testing.storage.snapshot_volumes import KEY, MIB, volume_store
@@ -57,6 +61,9 @@ class DiskFabric(SnapshotFabric):
         super().__init__()
         self.stores, self.boots = stores, 0
         self.buckets: defaultdict[str, MemoryObjects] = defaultdict(self._new_bucket)
+        self.targets: defaultdict[str, Target] = defaultdict(Target)  # by prefix; their repositories are `buckets`
+        self.passwords: dict[str, str] = {}  # by the secret of a destination
+        self.lead: Callable[[], None] = lambda: None  # the leader's other loops
         self.bucket_error: Callable[[str], OSError | CloudlessError | None] = lambda verb: None
         self.copied: Callable[[str | int], None] = lambda copy: None
         self.log_task: Callable[[str], None] = lambda line: None
@@ -69,6 +76,24 @@ class DiskFabric(SnapshotFabric):
                 Feature(MEND_FEATURE, True),
             )
             self.join(name, info=replace(syncer(), features=features))
+
+    def settle(self, *, rounds_max: int = 300) -> int:
+        rounds = super().settle(rounds_max=rounds_max)
+        self.lead()
+        return rounds + super().settle(rounds_max=rounds_max)
+
+    def objects(self, prefix: str, repository: str) -> MemoryObjects:
+        """Returns a repository of the off-site bucket with this prefix."""
+        # An app has the same repository id under each prefix.
+        return self.targets[prefix].repositories.setdefault(repository, self.buckets[f"{prefix}/{repository}"])
+
+    def opened(self, repository: str) -> tuple[MemoryObjects, bytes]:
+        """Returns the objects and the key of a volume's repository."""
+        record = self.state.table(VolumeRepository)[NAMESPACE, repository]
+        if (to := record.destination) is None:
+            return self.buckets[repository], KEY
+        name = record.imported_from or repository
+        return self.objects(to.prefix, name), external_key(self.passwords[to.secret].encode(), name)
 
     def boot_id(self) -> str:
         return f"boot {self.boots}"
@@ -91,8 +116,9 @@ class DiskFabric(SnapshotFabric):
     def files_in(self, snapshot: str) -> Files:
         """Those that a restore would give whole."""
         status, objects = self.snapshots()[snapshot].status, MemoryObjects()
-        objects.stored = self.buckets[status.repository].stored
-        repository, found = Repository(objects, KEY), {}
+        bucket, key = self.opened(status.repository)
+        objects.stored = bucket.stored
+        repository, found = Repository(objects, key), {}
         with contextlib.suppress(Corrupt):
             root = repository.root(Reference(status.id, status.root))
             for entry in repository.entries(root)[1:]:
@@ -147,18 +173,19 @@ class DiskFabric(SnapshotFabric):
                 sync_worker.examine(top, mount.parent, progress, move_id=0)
             return
         location = {"repository": task.repository} if task.repository else None
+        objects, key = self.opened(task.repository) if task.repository else (None, KEY)
         job = {
             "task": dataclasses.asdict(task),
             "location": location,
-            "key": KEY.hex(),
+            "key": key.hex(),
             "mount": str(mount),
-            "about": "",
+            "about": task_api._about(self.state, results.assigned_task(self.state, node_id, task.id)),
         }
         with contextlib.ExitStack() as stack:
             for patch in (
                 mock.patch.object(process, "open_mount", lambda at: stack.enter_context(opened(at, os.O_DIRECTORY))),
                 mock.patch.object(worker, "S3Location", lambda repository: repository),
-                mock.patch.object(worker, "open_directory", self.buckets.__getitem__),
+                mock.patch.object(worker, "open_directory", return_value=objects),
                 mock.patch.object(probe, "missing_rule_above", return_value=""),
                 mock.patch.object(worker, "RetryingObjects", lambda objects, *_, **__: objects),
             ):
@@ -222,11 +249,11 @@ def unreachable(verb: str) -> Unavailable:
 
 
 @contextlib.contextmanager
-def disk_fabric(directory: Path) -> Iterator[DiskFabric]:
+def disk_fabric(directory: Path, nodes: Sequence[str] = NODES) -> Iterator[DiskFabric]:
     """Each node has a small disk of its own, so that it can really be full."""
     with contextlib.ExitStack() as stack:
         stores = {}
-        for name in NODES:
+        for name in nodes:
             (disk := directory / name).mkdir()
             subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={_DISK_BYTES}", "tmpfs", disk], check=True)
             stack.callback(filesystems.unmount, disk, detach=True)

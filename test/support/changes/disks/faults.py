@@ -68,12 +68,24 @@ def flip_in_bucket(model: Model) -> None:
         data = bytearray(stored[name])
         data[int(model.chance.random() * len(data))] ^= 1
         stored[name] = bytes(data)
+        model.rotten.append(stored)
 
 
 def lose_file_of_bucket(model: Model) -> None:
     if objects := _objects(model):
         stored, name = model.chance.choice(objects)
         del stored[name]
+
+
+def delete_in_bucket(model: Model) -> None:
+    """Deletes all objects, all packs, all roots or one directory, as a user or a lifecycle rule at the provider may."""
+    repositories = [each for target in model.fabric.targets.values() for each in target.repositories.values()]
+    prefix = model.chance.choice(("", "packs/", "roots/"))
+    if repositories and model.chance.random() < 0.4:
+        repositories = [model.chance.choice(repositories)]
+    for stored in (each.stored for each in repositories):
+        for name in [name for name in stored if name.startswith(prefix)]:
+            del stored[name]
 
 
 def fail_bucket(model: Model) -> None:
@@ -107,4 +119,5 @@ FAULTS: Final[dict[str, Fault]] = {
     **{f"{name} in the volume": partial(_on_volume, each) for name, each in _OF_COPIES.items()},
     **{f"{name} in the standby": partial(_on_standby, each) for name, each in _OF_COPIES.items()},
     **{f"{name} in the bucket": each for name, each in zip(_OF_COPIES, _OF_BUCKETS, strict=True)},
+    "deletions in the bucket": delete_in_bucket,
 }

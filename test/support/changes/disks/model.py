@@ -6,7 +6,8 @@ import random
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final
+from pathlib import Path
+from typing import Final, NamedTuple
 
 from cloudless.coordinator.volumes.core.inventory import is_available
 from cloudless.coordinator.volumes.core.snapshots import is_usable
@@ -22,6 +23,14 @@ class Breach(AssertionError):
     """Its message begins with the guarantee: Data or Truth."""
 
 
+class Capture(NamedTuple):
+    """The volume when a snapshot was taken."""
+
+    at_ms: int
+    size_bytes: int
+    damaged: set[str]
+
+
 @dataclass
 class Model:
     fabric: DiskFabric
@@ -30,6 +39,12 @@ class Model:
     files: Files = field(default_factory=dict)  # as the application wrote them last
     held: dict[str | int, Files] = field(default_factory=dict)  # `files` when a copy, or a snapshot, last got them
     flipped: set[tuple[str, str, int]] = field(default_factory=set)  # a copy's uid, a file, and its block
+    captures: dict[int, Capture] = field(default_factory=dict)  # by the id of the snapshot
+    releases: dict[tuple[str, int], str] = field(default_factory=dict)  # by app and revision: its variable
+    rotten: list[dict[str, bytes]] = field(default_factory=list)  # the repositories in which a bit has flipped
+    scratch: Path = Path()
+    app: str = "shop"
+    workload: str = "db"
     full: set[str] = field(default_factory=set)  # nodes
     is_bucket_faulty: bool = False
     counts: Counter[str] = field(default_factory=Counter)
@@ -45,6 +60,11 @@ class Model:
     @property
     def is_up(self) -> bool:
         return is_available(self.fabric.state, self.volume)
+
+    def note_copy(self, copy: str | int) -> None:
+        self.held[copy] = dict(self.files)
+        if isinstance(copy, int):
+            self.captures[copy] = Capture(self.fabric.now_ms, self.volume.status.size_bytes, self.damaged())
 
     def snapshots(self) -> list[str]:
         return [name for name, each in self.fabric.snapshots().items() if is_usable(each)]

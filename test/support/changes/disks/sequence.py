@@ -12,25 +12,26 @@ from typing import Final
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import SnapshotPolicy
 from cloudless.resources.volume.standby import StandbyPolicy
-from cloudless.testing.changes.disks import commands, faults
+from cloudless.testing.changes.disks import commands, faults, offsite
 from cloudless.testing.changes.disks.fabric import VOLUME_BYTES, disk_fabric
 from cloudless.testing.changes.disks.model import DAY_MS, NAME, Breach, Model
 from cloudless.testing.changes.sequence import SequenceFailed
-from cloudless.testing.fakes.volume_fabric import using
 
 STEPS: Final = 30
+_WITHOUT_TARGET_EVERY: Final = 4  # one seed in so many begins without an off-site target
 _FAULTS: Final = 0.3  # the share of the steps
 
 
 @contextlib.contextmanager
 def prepared(directory: Path, seed: int = 0, log: Callable[[str], None] = lambda line: None) -> Iterator[Model]:
     """A service whose volume on node a has files, a standby on b, and two daily snapshots."""
-    with disk_fabric(directory) as fabric:
+    with disk_fabric(directory) as fabric, contextlib.ExitStack() as stack:
         model = Model(fabric, random.Random(seed), log)
-        fabric.copied = lambda copy: model.held.__setitem__(copy, dict(model.files))
+        fabric.copied = model.note_copy
         fabric.log_task = lambda line: log(f"    {line}")
         fabric.declare(NAME, VolumeSpec(VOLUME_BYTES, "a"))
-        fabric.put("db", using(NAME))
+        stack.enter_context(offsite.leader(model, directory))
+        offsite.deploy(model)
         fabric.settle()
         while len(model.files) < 3:
             commands.write(model)
@@ -63,10 +64,15 @@ def run(directory: Path, seed: int, *, steps: int = STEPS, trace: Callable[[str]
             trace(line)
 
     with prepared(directory, seed, log) as model:
+        if seed % _WITHOUT_TARGET_EVERY:
+            offsite.change_target(model)
         for number in range(1, steps + 1):
             model.chance.seed(f"{seed} {number}")
             try:
                 _next_step(model, number)
+                if number == steps:
+                    faults.end_outages(model)
+                    offsite.restore_elsewhere(model)
             except Exception as error:
                 raise SequenceFailed("\n".join((f"seed {seed}, step {number}: {error}", *lines))) from error
         return model.counts
@@ -76,12 +82,12 @@ def _next_step(model: Model, number: int) -> None:
     chance = model.chance
     if model.is_up and chance.random() < _FAULTS:
         names = sorted(faults.FAULTS)
-        (name,) = chance.choices(names, [4 if "flipped" in each else 1 for each in names])
+        (name,) = chance.choices(names, [4 if "flipped" in each or "deletions" in each else 1 for each in names])
         model.log(f"{number}. {name}")
         faults.FAULTS[name](model)
         step(model, lambda _: None)
     else:
-        weights = commands.COMMANDS | {commands.fail_over: 0 if model.is_up else 20}
+        weights = commands.COMMANDS | offsite.COMMANDS | {commands.fail_over: 0 if model.is_up else 20}
         weights[faults.end_outages] = 5 if model.full or model.is_bucket_faulty else 0
         (command,) = chance.choices(list(weights), list(weights.values()))
         model.log(f"{number}. {(name := command.__name__)}")
