@@ -57,7 +57,7 @@ def test_an_app_returns_from_before_the_damage_with_its_size_protection_and_rule
         fabric.ctl("backup", "target", "--wait")
         write("good")
         good = points()[-1]
-        assert good["status"]["offsite"]
+        assert good["status"]["stored"] == "Offsite"
         at_ms = (int(good["createdAtMs"]) // 1000 + 1) * 1000  # --at is given in whole seconds
         fabric.wait_for(lambda: time.time() * 1000 > at_ms, what="the next second")
         write("ruined")

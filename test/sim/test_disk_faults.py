@@ -5,15 +5,19 @@ from collections import Counter
 
 import pytest
 
+from cloudless.backups.repository import catalog
+from cloudless.backups.repository.repository import Reference
 from cloudless.coordinator.core.commands import RemoveNode
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.table import DeleteVolume
 from cloudless.coordinator.volumes.snapshots.scrubs import BeginVolumeScrub
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_damage import ScrubAction
+from cloudless.resources.app.restore_point import RestorePoint
 from cloudless.resources.volume.standby import StandbyPolicy
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
-from cloudless.testing.changes.disks import commands, faults, sequence
+from cloudless.testing.changes.disks import commands, faults, offsite, sequence
 from cloudless.testing.changes.disks.model import DAY_MS, NAME
 from cloudless.testing.changes.sequence import SequenceFailed
 from cloudless.testing.fakes.fabric_model import NAMESPACE
@@ -27,6 +31,18 @@ MUTANTS = {
     "a move trusts its copy": ("agent.snapshots.scrub:Scrub.verify", "checksums = self.checksums", "return"),
     "a round copies damage": ("agent.snapshots.sync.sender:Sender._send_file", "if finding is not None:", "if False:"),
     "a chown hides a flipped bit": ("agent.snapshots.inspection:_is_flipped", "return True", "return False"),
+    "a point gets later data": ("backups.repository.points:data_of", "[] if is_exact else later", "later"),
+    "a time gets later data": (
+        "backups.repository.points:as_of",
+        "in earlier if each.reference not in unfinished",
+        "in found",
+    ),
+    "a volume returns with the size of its files": (
+        "backups.repository.points:real_size",
+        "return max(",
+        "return min(",
+    ),
+    "a missing pack goes unnoticed": ("backups.repository.read_back:Reading._read", 'min(missing, default="")', '""'),
 }
 
 
@@ -43,14 +59,15 @@ def damage(model, copy=NAME):
 
 
 def test_no_sequence_destroys_the_last_good_copy(tmp_path):
-    counts = sequence.run(tmp_path, 12, steps=20)
-    assert counts["failovers"]
+    counts = sequence.run(tmp_path, 3, steps=20)
+    assert (counts["failovers"] > 0, counts["restores by time"] > 0) == (True, True)
 
 
 @pytest.mark.soak
 def test_no_sequence_of_many_destroys_the_last_good_copy(tmp_path_factory):
     counts = sum((sequence.run(tmp_path_factory.mktemp("disks"), seed) for seed in range(100)), Counter())
-    wanted = (*faults.FAULTS, *(each.__name__ for each in commands.COMMANDS), "files repaired", "moves done")
+    wanted = (*faults.FAULTS, *(each.__name__ for each in commands.COMMANDS | offsite.COMMANDS))
+    wanted += ("files repaired", "moves done", "restores by time")
     assert [each for each in wanted if not counts[each]] == []
 
 
@@ -142,3 +159,26 @@ def test_neither_a_drain_nor_a_repair_undoes_what_may_be_an_edit(model):
     fabric.do(BeginVolumeScrub(NAMESPACE, NAME, ScrubAction.ACCEPT, urgent=True))
     fabric.advance(3_600_000)
     assert (model.volume.status.node_id != "a", fabric.files_of(NAME)[path.name]) == (True, edited)
+
+
+def test_the_copies_of_points_expire_with_them_and_the_first_of_each_revision_stays(model):
+    fabric = model.fabric
+    offsite.change_target(model)
+    fabric.declare(NAME, replace(model.volume.spec, snapshots=None, standby=None))  # hourly, from now on
+    for hour in range(30):
+        fabric.advance(DAY_MS // 24)
+        if hour == 10:
+            offsite.deploy(model)
+    offsite.read_back_all(model)
+    kept = sorted(fabric.state.table(RestorePoint).values(), key=lambda point: point.created_at_ms)
+    to = protection_of(fabric.state).offsite.destination
+    found = catalog.find(fabric.targets[to.prefix], fabric.passwords[to.secret])
+    others = [each for each in found if each.about.kind == "app" and each.id not in {point.id for point in kept}]
+    assert {point.volumes[0].snapshot for point in kept} == set(model.snapshots())
+    assert [each.about.name for each in others] == ["shop.revision-1", "shop.revision-2"]
+
+    fabric.objects(to.prefix, kept[-2].copy.repository).delete(
+        Reference(kept[-2].copy.id, kept[-2].copy.root).object_name
+    )
+    offsite.read_back_all(model)
+    assert fabric.state.table(RestorePoint)[NAMESPACE, kept[-2].metadata.name].copy is None

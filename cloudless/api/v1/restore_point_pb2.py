@@ -28,7 +28,7 @@ from cloudless.api.v1 import app_update_pb2 as cloudless_dot_api_dot_v1_dot_app_
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/restore_point.proto\x12\x10\x63loudless.api.v1\x1a\x1a\x63loudless/api/v1/app.proto\x1a!cloudless/api/v1/app_update.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xed\x02\n\x0cRestorePoint\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0b\n\x03\x61pp\x18\x04 \x01(\t\x12\x19\n\x11\x61pp_created_at_ms\x18\x05 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x06 \x01(\x03\x12\x33\n\x0c\x61pp_revision\x18\x07 \x01(\x0b\x32\x1d.cloudless.api.v1.AppRevision\x12\x35\n\x07volumes\x18\x08 \x03(\x0b\x32$.cloudless.api.v1.RestorePointVolume\x12\x30\n\x04\x63opy\x18\t \x01(\x0b\x32\".cloudless.api.v1.RestorePointCopy\x12\x34\n\x06status\x18\n \x01(\x0b\x32$.cloudless.api.v1.RestorePointStatus\"r\n\x12RestorePointVolume\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08snapshot\x18\x02 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x03 \x01(\x03\x12\x13\n\x0btaken_at_ms\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\"c\n\x10RestorePointCopy\x12\x10\n\x08location\x18\x01 \x01(\t\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\x03\x12\x0c\n\x04root\x18\x04 \x01(\t\x12\x0f\n\x07repeats\x18\x05 \x01(\x08\"_\n\x12RestorePointStatus\x12\x0f\n\x07problem\x18\x01 \x01(\t\x12\x0f\n\x07offsite\x18\x02 \x01(\x08\x12\x14\n\x0ctested_at_ms\x18\x03 \x01(\x03\x12\x11\n\tuncovered\x18\x04 \x03(\t\";\n\x18ListRestorePointsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"K\n\x19ListRestorePointsResponse\x12.\n\x06points\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.RestorePoint\"\xb1\x01\n\x11RestoreAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\r\n\x05\x61t_ms\x18\x04 \x01(\x03\x12\x11\n\tdata_only\x18\x05 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x06 \x01(\x08\x12\x12\n\nerase_data\x18\x07 \x01(\x08\x12\x13\n\x0b\x61llow_wider\x18\x08 \x01(\x08\x12\x13\n\x0bkeep_closed\x18\t \x01(\x08\"\x82\x01\n\x12RestoreAppResponse\x12-\n\x05point\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.RestorePoint\x12+\n\x06update\x18\x02 \x01(\x0b\x32\x1b.cloudless.api.v1.AppUpdate\x12\x10\n\x08warnings\x18\x03 \x03(\t\"r\n\x13RecordRestorePoints\x12.\n\x06stored\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.RestorePoint\x12+\n\x07removed\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.Metadata2\xdc\x01\n\x13RestorePointService\x12l\n\x11ListRestorePoints\x12*.cloudless.api.v1.ListRestorePointsRequest\x1a+.cloudless.api.v1.ListRestorePointsResponse\x12W\n\nRestoreApp\x12#.cloudless.api.v1.RestoreAppRequest\x1a$.cloudless.api.v1.RestoreAppResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$cloudless/api/v1/restore_point.proto\x12\x10\x63loudless.api.v1\x1a\x1a\x63loudless/api/v1/app.proto\x1a!cloudless/api/v1/app_update.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\xed\x02\n\x0cRestorePoint\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0b\n\x03\x61pp\x18\x04 \x01(\t\x12\x19\n\x11\x61pp_created_at_ms\x18\x05 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x06 \x01(\x03\x12\x33\n\x0c\x61pp_revision\x18\x07 \x01(\x0b\x32\x1d.cloudless.api.v1.AppRevision\x12\x35\n\x07volumes\x18\x08 \x03(\x0b\x32$.cloudless.api.v1.RestorePointVolume\x12\x30\n\x04\x63opy\x18\t \x01(\x0b\x32\".cloudless.api.v1.RestorePointCopy\x12\x34\n\x06status\x18\n \x01(\x0b\x32$.cloudless.api.v1.RestorePointStatus\"r\n\x12RestorePointVolume\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08snapshot\x18\x02 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x03 \x01(\x03\x12\x13\n\x0btaken_at_ms\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\"c\n\x10RestorePointCopy\x12\x10\n\x08location\x18\x01 \x01(\t\x12\x12\n\nrepository\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\x03\x12\x0c\n\x04root\x18\x04 \x01(\t\x12\x0f\n\x07repeats\x18\x05 \x01(\x08\"^\n\x12RestorePointStatus\x12\x0f\n\x07problem\x18\x01 \x01(\t\x12\x0e\n\x06stored\x18\x02 \x01(\t\x12\x14\n\x0ctested_at_ms\x18\x03 \x01(\x03\x12\x11\n\tuncovered\x18\x04 \x03(\t\";\n\x18ListRestorePointsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"K\n\x19ListRestorePointsResponse\x12.\n\x06points\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.RestorePoint\"\xb1\x01\n\x11RestoreAppRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\r\n\x05\x61t_ms\x18\x04 \x01(\x03\x12\x11\n\tdata_only\x18\x05 \x01(\x08\x12\x0f\n\x07\x64ry_run\x18\x06 \x01(\x08\x12\x12\n\nerase_data\x18\x07 \x01(\x08\x12\x13\n\x0b\x61llow_wider\x18\x08 \x01(\x08\x12\x13\n\x0bkeep_closed\x18\t \x01(\x08\"\x82\x01\n\x12RestoreAppResponse\x12-\n\x05point\x18\x01 \x01(\x0b\x32\x1e.cloudless.api.v1.RestorePoint\x12+\n\x06update\x18\x02 \x01(\x0b\x32\x1b.cloudless.api.v1.AppUpdate\x12\x10\n\x08warnings\x18\x03 \x03(\t\"r\n\x13RecordRestorePoints\x12.\n\x06stored\x18\x01 \x03(\x0b\x32\x1e.cloudless.api.v1.RestorePoint\x12+\n\x07removed\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.Metadata2\xdc\x01\n\x13RestorePointService\x12l\n\x11ListRestorePoints\x12*.cloudless.api.v1.ListRestorePointsRequest\x1a+.cloudless.api.v1.ListRestorePointsResponse\x12W\n\nRestoreApp\x12#.cloudless.api.v1.RestoreAppRequest\x1a$.cloudless.api.v1.RestoreAppResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,17 +42,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESTOREPOINTCOPY']._serialized_start=634
   _globals['_RESTOREPOINTCOPY']._serialized_end=733
   _globals['_RESTOREPOINTSTATUS']._serialized_start=735
-  _globals['_RESTOREPOINTSTATUS']._serialized_end=830
-  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_start=832
-  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_end=891
-  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_start=893
-  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_end=968
-  _globals['_RESTOREAPPREQUEST']._serialized_start=971
-  _globals['_RESTOREAPPREQUEST']._serialized_end=1148
-  _globals['_RESTOREAPPRESPONSE']._serialized_start=1151
-  _globals['_RESTOREAPPRESPONSE']._serialized_end=1281
-  _globals['_RECORDRESTOREPOINTS']._serialized_start=1283
-  _globals['_RECORDRESTOREPOINTS']._serialized_end=1397
-  _globals['_RESTOREPOINTSERVICE']._serialized_start=1400
-  _globals['_RESTOREPOINTSERVICE']._serialized_end=1620
+  _globals['_RESTOREPOINTSTATUS']._serialized_end=829
+  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_start=831
+  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_end=890
+  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_start=892
+  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_end=967
+  _globals['_RESTOREAPPREQUEST']._serialized_start=970
+  _globals['_RESTOREAPPREQUEST']._serialized_end=1147
+  _globals['_RESTOREAPPRESPONSE']._serialized_start=1150
+  _globals['_RESTOREAPPRESPONSE']._serialized_end=1280
+  _globals['_RECORDRESTOREPOINTS']._serialized_start=1282
+  _globals['_RECORDRESTOREPOINTS']._serialized_end=1396
+  _globals['_RESTOREPOINTSERVICE']._serialized_start=1399
+  _globals['_RESTOREPOINTSERVICE']._serialized_end=1619
 # @@protoc_insertion_point(module_scope)

@@ -63,16 +63,16 @@ class RestorePointCopy(_message.Message):
     def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., id: _Optional[int] = ..., root: _Optional[str] = ..., repeats: bool = ...) -> None: ...
 
 class RestorePointStatus(_message.Message):
-    __slots__ = ("problem", "offsite", "tested_at_ms", "uncovered")
+    __slots__ = ("problem", "stored", "tested_at_ms", "uncovered")
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
-    OFFSITE_FIELD_NUMBER: _ClassVar[int]
+    STORED_FIELD_NUMBER: _ClassVar[int]
     TESTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UNCOVERED_FIELD_NUMBER: _ClassVar[int]
     problem: str
-    offsite: bool
+    stored: str
     tested_at_ms: int
     uncovered: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, problem: _Optional[str] = ..., offsite: bool = ..., tested_at_ms: _Optional[int] = ..., uncovered: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, problem: _Optional[str] = ..., stored: _Optional[str] = ..., tested_at_ms: _Optional[int] = ..., uncovered: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListRestorePointsRequest(_message.Message):
     __slots__ = ("namespace", "name")

@@ -6,6 +6,8 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 from cloudless.resources.app.model import AppRevision
 
+OFFSITE, IN_FABRIC, MIXED = "Offsite", "InFabric", "Mixed"  # where a point is stored
+
 
 @quick_frozen
 class RestorePointVolume:
@@ -32,7 +34,7 @@ class RestorePointStatus:
     """It is computed when a point is read, and never stored."""
 
     problem: str = ""
-    offsite: bool = False
+    stored: str = ""
     tested_at_ms: int = 0
     uncovered: tuple[str, ...] = ()
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
@@ -31,7 +30,7 @@ from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp, protection_of
-from cloudless.coordinator.volumes.core.restore_points import POINTS, has_data, points_of
+from cloudless.coordinator.volumes.core.restore_points import POINTS, copy_place, has_data, points_of
 from cloudless.coordinator.volumes.core.snapshots import is_restorable
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.replacing import replace
@@ -49,7 +48,6 @@ from cloudless.resources.networkpolicy.model import NetworkPolicy
 from cloudless.resources.serviceaccount.model import ServiceAccount
 from cloudless.resources.snapshotschedule.model import SnapshotSchedule
 from cloudless.resources.volume.model import PersistentVolume
-from cloudless.resources.volume.policy import location_of
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 from cloudless.s3.endpoint import S3Directory, S3Location
 
@@ -209,9 +207,7 @@ class Saver:
             yield Repository(objects, external_key(self._values["PASSWORD"], name))
 
     def _place(self, app: SavedApp) -> tuple[str, str]:
-        """Returns the target's location, and the id of the app's repository there."""
-        to = self._target.destination
-        return location_of(to), hashlib.sha256("/".join(map(str, (to.secret, *app.key))).encode()).hexdigest()[:32]
+        return copy_place(self._target.destination, app.key)
 
 
 def _reference(copy: RestorePointCopy) -> Reference:

@@ -2,21 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
 from cloudless.coordinator.apps.core import members
 from cloudless.coordinator.apps.updates import volumes
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core.restore_points import is_whole, points_of, snapshot_of
+from cloudless.coordinator.volumes.core.protection import protection_of
+from cloudless.coordinator.volumes.core.restore_points import copy_place, is_whole, points_of, snapshot_of
 from cloudless.coordinator.volumes.core.snapshots import is_restorable, restored_at_ms
 from cloudless.core import references
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.app.model import App
-from cloudless.resources.app.restore_point import RestorePoint, RestorePointStatus, RestorePointVolume
+from cloudless.resources.app.restore_point import (
+    IN_FABRIC,
+    MIXED,
+    OFFSITE,
+    RestorePoint,
+    RestorePointStatus,
+    RestorePointVolume,
+)
 from cloudless.resources.volume.model import PersistentVolume, is_external
-from cloudless.resources.volumesnapshot.model import VolumeRepository
+from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
 
 def listed(state: State, app: App) -> list[RestorePoint]:
@@ -35,14 +43,24 @@ def problem_of(state: State, point: RestorePoint) -> str:
 def status_of(state: State, app: App, point: RestorePoint) -> RestorePointStatus:
     namespace, problem = point.metadata.namespace, problem_of(state, point)
     snapshots = [found for part in point.volumes if (found := snapshot_of(state, namespace, part))]
-    repositories = (state.table(VolumeRepository).get((namespace, each.status.repository)) for each in snapshots)
     tested_at_ms = [restored_at_ms(state, each) for each in snapshots]
     return RestorePointStatus(
         problem,
-        offsite=not problem and point.copy is not None and all(each and each.destination for each in repositories),
+        stored="" if problem else _stored(state, point, snapshots),
         tested_at_ms=max(tested_at_ms) if not problem and all(tested_at_ms) else 0,
         uncovered=tuple(volumes.unprotected(state, app, (part.name for part in restored_parts(state, app, point)))),
     )
+
+
+def _stored(state: State, point: RestorePoint, snapshots: Sequence[VolumeSnapshot]) -> str:
+    """An earlier target is no longer read back, and its address and password may be forgotten."""
+    repositories, target = state.table(VolumeRepository), protection_of(state).offsite
+    places = [repositories[point.metadata.namespace, each.status.repository].destination for each in snapshots]
+    if point.copy is None or target is None:
+        return MIXED if point.copy or any(places) else IN_FABRIC
+    to = target.destination
+    is_current = (point.copy.location, point.copy.repository) == copy_place(to, point.app_key)
+    return OFFSITE if is_current and all(each and (each == to or not each.is_sealed) for each in places) else MIXED
 
 
 def restored_parts(state: State, app: App, point: RestorePoint) -> list[RestorePointVolume]:

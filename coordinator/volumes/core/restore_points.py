@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -15,6 +16,7 @@ from cloudless.resources.app.model import App
 from cloudless.resources.app.restore_point import RestorePoint, RestorePointVolume
 from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volume.model import PersistentVolume, is_external
+from cloudless.resources.volume.policy import SnapshotDestination, location_of
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 SCHEMA: Final = 19
@@ -42,6 +44,11 @@ def by_app(points: Map[Key, RestorePoint]) -> Mapping[AppKey, tuple[RestorePoint
 def points_of(state: State, app: App) -> tuple[RestorePoint, ...]:
     """Returns the points of this app, oldest first, and none of an earlier app with its name."""
     return by_app(state.table(RestorePoint)).get((app.metadata.namespace, app.metadata.name, app.created_at_ms), ())
+
+
+def copy_place(to: SnapshotDestination, app: AppKey) -> tuple[str, str]:
+    """Returns the location of a target, and the id of the repository that has the app's copies there."""
+    return location_of(to), hashlib.sha256("/".join(map(str, (to.secret, *app))).encode()).hexdigest()[:32]
 
 
 def snapshot_of(state: State, namespace: str, part: RestorePointVolume) -> VolumeSnapshot | None:

@@ -19,8 +19,10 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.output.times import age, instant, instant_and_age, local_time
 from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.resources.app.restore_point import IN_FABRIC, OFFSITE
 
 _CHECK_MS: Final = 45_000  # the coordinator waits for the nodes' reports on their images and data
+_STORED: Final = {OFFSITE: "off-site", IN_FABRIC: "in the fabric"}
 _HEADINGS: Final = ("ID", "TAKEN", "AGE", "REVISION", "VOLUMES", "SIZE", "STORED", "TESTED")
 
 
@@ -44,7 +46,7 @@ def restore_points(app: App, *, name: Name, format: options.DataOutput = "table"
             str(point.app_revision.number),
             ",".join(part.name for part in point.volumes),
             rough_bytes(sum(part.size_bytes for part in point.volumes)),
-            "damaged" if point.status.problem else "off-site" if point.status.offsite else "in the fabric",
+            "damaged" if point.status.problem else _STORED.get(point.status.stored, "partly off-site"),
             age(point.status.tested_at_ms, now_ms),
         )
         for point in points

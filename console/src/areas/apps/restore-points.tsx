@@ -27,7 +27,8 @@ const sizeOf = (point: Point) => point.volumes.reduce((sum, part) => sum + Numbe
 
 function Stored({ point: { status } }: { point: Point }) {
   if (status?.problem) return <Badge tone="danger">Damaged</Badge>;
-  return status?.offsite ? <Badge tone="ok">Off-site</Badge> : <Badge tone="info">In the fabric</Badge>;
+  if (status?.stored === "Offsite") return <Badge tone="ok">Off-site</Badge>;
+  return <Badge tone="info">{status?.stored === "InFabric" ? "In the fabric" : "Partly off-site"}</Badge>;
 }
 
 function RestorePointDialog({ app, point, onClose }: { app: App; point: Point; onClose(): void }) {

@@ -33,7 +33,7 @@ from cloudless.core.syntax.labels import APP
 from cloudless.errors import CloudlessError, Corrupt
 from cloudless.problems.model import Facts
 from cloudless.resources.app.model import App, AppMember, AppRevision
-from cloudless.resources.app.restore_point import RestorePoint
+from cloudless.resources.app.restore_point import OFFSITE, RestorePoint
 from cloudless.resources.volume.model import VolumeSource, VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, location_of
 from cloudless.s3.endpoint import S3Location
@@ -153,8 +153,8 @@ def restore_elsewhere(model: Model) -> None:
         return
     read_back_all(model)
     fabric, app = model.fabric, model.fabric.state.table(App)[NAMESPACE, model.app]
-    claimed = [each for each in choice.listed(fabric.state, app) if choice.status_of(fabric.state, app, each).offsite]
-    # A user has the address and the password of the present target, or else of the last one.
+    listed = choice.listed(fabric.state, app)
+    claimed = [each for each in listed if choice.status_of(fabric.state, app, each).stored == OFFSITE]
     if (target := protection_of(fabric.state).offsite) is None:
         return
     to, external_at_ms = target.destination, _external_at_ms(model, location_of(target.destination))

@@ -1,0 +1,87 @@
+"""When an app gets a restore point, and what retention keeps of them."""
+
+import pytest
+
+from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
+from cloudless.coordinator.apps.restore_points import choice, plan
+from cloudless.coordinator.core.commands import AnnounceCoordinator, PutWorkload
+from cloudless.coordinator.volumes.core.protection import OffsiteTarget
+from cloudless.coordinator.volumes.core.restore_points import DAY_MS, SCHEMA
+from cloudless.core.model import NodeState
+from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import APP
+from cloudless.resources.app.model import REVISIONS_MAX, App, AppRevision
+from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.policy import SnapshotDestination
+from cloudless.testing.fakes.fabric_model import NAMESPACE
+from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric
+from cloudless.testing.fakes.volume_fabric import GIB, using
+
+HOUR_MS = DAY_MS // 24
+
+
+class Shop(SnapshotFabric):
+    """Its volumes `rows` and `files` are on two nodes, and get hourly snapshots."""
+
+    def __init__(self, schema=SCHEMA):
+        super().__init__("n1", "n2")
+        self.do(AnnounceCoordinator("c1", "0.4.0", schema))
+        self.do(PutApp(Metadata("shop", NAMESPACE)))
+        for volume, node in (("rows", "n1"), ("files", "n2")):
+            self.declare(volume, VolumeSpec(GIB, node))
+            self.do(PutWorkload(Metadata(volume, NAMESPACE, {APP: "shop"}), using(volume)))
+        self.do(AddAppRevision(NAMESPACE, "shop", AppRevision(1)))
+        self.do(SetOffsiteTarget(OffsiteTarget(SnapshotDestination("https://s3.example", "", "b", "", "keys"))))
+
+    def reconcile_dirty(self):
+        plans = super().reconcile_dirty()
+        entries = list(plan.entries(self.state, plan.Copies(), now_ms=self.now_ms))
+        assert all(self.apply(each).result.accepted for each in entries)
+        return plans + len(entries)
+
+    def points(self):
+        return choice.listed(self.state, self.state.table(App)[NAMESPACE, "shop"])
+
+
+@pytest.fixture
+def shop():
+    return Shop()
+
+
+def test_the_snapshots_of_one_round_make_one_point(shop):
+    shop.advance(2 * HOUR_MS)
+    before = shop.points()
+    assert [[part.name for part in point.volumes] for point in before] == [["files", "rows"]] * 3
+    shop.holds = lambda task: task.capture and task.volume_uid == shop.volume("files").status.uid
+    shop.advance(before[-1].created_at_ms + HOUR_MS + 60_000 - shop.now_ms)
+    assert shop.points() == before
+    shop.holds = lambda task: False
+    shop.settle()
+    (new,) = shop.points()[len(before) :]
+    assert not {*new.volumes} & {*before[-1].volumes}
+
+
+def test_a_day_keeps_a_whole_point_although_one_volume_began_late(shop):
+    shop.advance(DAY_MS - shop.now_ms % DAY_MS - 1000)
+    day = shop.now_ms // DAY_MS + 1
+    shop.set_state("n2", NodeState.LOST)
+    shop.advance(3 * HOUR_MS)
+    shop.set_state("n2", NodeState.READY)
+    shop.advance(2 * DAY_MS)
+    of_day = [point for point in shop.points() if {part.taken_at_ms // DAY_MS for part in point.volumes} == {day}]
+    assert len(of_day) == 1
+    assert sum(each.status.started_at_ms // DAY_MS == day for each in shop.snapshots().values()) == 2
+
+
+def test_of_many_revisions_with_the_same_data_the_first_and_the_latest_stay(shop):
+    for number in range(2, 30):
+        shop.do(AddAppRevision(NAMESPACE, "shop", AppRevision(number)))
+    assert [point.app_revision.number for point in shop.points()] == [1, *range(30 - REVISIONS_MAX, 30)]
+
+
+def test_no_point_is_recorded_until_every_coordinator_knows_them():
+    shop = Shop(SCHEMA - 1)
+    assert (bool(shop.snapshots()), shop.points()) == (True, [])
+    shop.do(AnnounceCoordinator("c1", "0.4.0", SCHEMA))
+    assert len(shop.points()) == 1
