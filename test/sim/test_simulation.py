@@ -73,6 +73,10 @@ def test_default_copies_give_way_but_never_as_the_last_and_failed_file_systems_f
     assert not [name for name in happened if not counts[name]], counts
 
 
+def test_laptops_take_local_snapshots_and_no_failover_counts_on_an_absent_one():
+    assert dict(run_seed(3, profile=replace(DEFAULTS, laptops=True)).counts)["local default snapshots"]
+
+
 @pytest.mark.soak
 def test_a_failover_to_a_standby_loses_no_more_than_was_reported():
     counts = dict(run_seed(1, profile=STANDBYS).counts)

@@ -161,7 +161,16 @@ class Volume(Data):
         failure = f"its last snapshot failed: {last.status.message}" if last and failed else ""
         lacks_standby = "" if is_copied and status.standby.by_default else status.standby.message
         unread = unread_cause([each.status for each in self._snapshots], facts.now_ms)
-        warnings = (failure, *_unusable(snapshots), unread, _failed_check(check, facts.now_ms), lacks_standby, obstacle)
+        full = [f"{each.node_id} has no space for newer snapshots" for each in status.keepers if each.full]
+        warnings = (
+            *full,
+            failure,
+            *_unusable(snapshots),
+            unread,
+            _failed_check(check, facts.now_ms),
+            lacks_standby,
+            obstacle,
+        )
         self.message = pb.ProtectedData(
             kind="volume",
             namespace=namespace,

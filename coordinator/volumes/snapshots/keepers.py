@@ -87,10 +87,12 @@ def is_alone(state: State, volume: PersistentVolume) -> bool:
 
 def begins_locally(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -> bool:
     """Returns whether the snapshot goes into a repository with keepers. One that a user has asked for does so only if
-    other nodes may become keepers, because any holder would otherwise have had a copy."""
+    its node takes chunks now and others may become keepers, because it would otherwise get fewer copies."""
     if not is_covered(state, volume) or snapshot.status.trigger is SnapshotTrigger.MOVE:
         return False
-    is_wanted = is_default(snapshot) or _may_travel(state, volume)
+    own = holders(state).get(volume.status.node_id)
+    takes = own is not None and (own.takes_chunks or own.refusing == STARTING)
+    is_wanted = is_default(snapshot) or (takes and _may_travel(state, volume))
     return is_wanted and policy_of(state, volume).destination is None and is_alone(state, volume)
 
 

@@ -23,7 +23,9 @@ STUB: Final = Stub(registered("VolumeSnapshot"))
 
 
 def phase(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
-    return "Deleting" if snapshot.deleting else field_word(snapshot.status, "phase")
+    if snapshot.deleting:
+        return "Deleting"
+    return "Lost" if snapshot.status.message.startswith("lost:") else field_word(snapshot.status, "phase")
 
 
 def taken_at_ms(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> int:

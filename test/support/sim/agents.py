@@ -280,7 +280,7 @@ class SimAgent(Host):
 
     def _info(self) -> DeviceInfo:
         info = DeviceInfo(
-            device_class=DeviceClass.SERVER,
+            device_class=DeviceClass.LAPTOP if self.world.profile.laptops else DeviceClass.SERVER,
             arch="amd64",
             os="linux",
             hostname=self.name,

@@ -2,6 +2,7 @@
 
 *The last copy stays*: no default standby or snapshot is deleted while its volume is unavailable, unless a user asks.
 *Nothing is imposed*: a default standby is never created for a pinned or exempt volume.
+*No failover counts on an absent keeper*: it uses no local snapshot that only the lost node has.
 """
 
 from __future__ import annotations
@@ -10,9 +11,14 @@ from collections import Counter
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.snapshots import held_by
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby
 from cloudless.coordinator.volumes.core.table import DeleteVolume
-from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.commands import (
+    BeginVolumeSnapshot,
+    DeleteVolumeSnapshot,
+    StartVolumeTransfer,
+)
 from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
@@ -37,6 +43,11 @@ def check_entry(command: commands.Command, before: State, state: State, counts: 
     was, snapshots = before.table(VolumeSnapshot), state.table(VolumeSnapshot)
     if snapshots is not was:
         counts["default snapshots"] += sum(is_default(snapshots[key]) for key in snapshots if key not in was)
+    if isinstance(command, StartVolumeTransfer) and command.automatic and not before.is_ready(command.from_node):
+        for used in filter(None, (was.get((command.namespace, name)) for name in command.snapshots)):
+            assert held_by(before, used) != (command.from_node,), f"only the lost node has {used.metadata.name}"
+    if isinstance(command, BeginVolumeSnapshot) and snapshots is not was:
+        counts["local default snapshots"] += bool(held_by(state, snapshots[command.namespace, command.name]))
     if isinstance(command, DeleteVolumeSnapshot) and command.notice and snapshots is not was:
         owner = earlier.get((command.namespace, was[command.namespace, command.name].spec.volume))
         assert owner is None or not _is_away(before, owner), f"snapshot {command.name} of an absent volume gives way"

@@ -127,3 +127,11 @@ def test_the_newest_snapshot_on_the_laptop_stays_and_is_the_one_that_a_failover_
     fabric.advance(HOUR)
     fabric.ask(TransferKind.FAILOVER, "data")
     assert fabric.read("data") == ("second" if returns_in_time else "first")
+
+
+@pytest.mark.parametrize(("node", "refusing", "held"), [("", "", ("nas",)), ("nas", "", ()), ("", "DiskFull", ())])
+def test_a_manual_snapshot_is_local_unless_it_would_then_get_fewer_copies(node, refusing, held):
+    fabric = home(node=node)
+    fabric.do(ReportStorageNode(StorageNode("nas", "disk", capacity_bytes=GIB, refusing=refusing, coordinator_id="c1")))
+    snapshot = fabric.snapshot("data", "mine")
+    assert held_by(fabric.state, snapshot) == held
