@@ -16,7 +16,7 @@ from cloudless.problems.rules.snapshots import unread_cause
 from cloudless.problems.unprotected import gap_of, unmanaged_step
 from cloudless.resources.bucket.snapshots import SCHEDULE
 from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT
-from cloudless.resources.volumesnapshot.model import DATA_LOST
+from cloudless.resources.volumesnapshot.model import is_lost
 from cloudless.wording import counted, listed, span
 
 CONTROL_PLANE: Final = "control plane"
@@ -222,9 +222,9 @@ def _failed_check(check: Any, now_ms: int) -> str:
 
 
 def _unusable(snapshots: Sequence[Any]) -> Iterable[str]:
-    for reason in (PASSWORD_CHANGED, DATA_LOST):
-        if found := [each for each in snapshots if each.status.root and each.status.reason == reason]:
-            yield f"snapshot {listed([each.metadata.name for each in found], 3)}: {found[-1].status.message}"
+    stranded = [each for each in snapshots if each.status.root and each.status.reason == PASSWORD_CHANGED]
+    for found in filter(None, (stranded, list(filter(is_lost, snapshots)))):
+        yield f"snapshot {listed([each.metadata.name for each in found], 3)}: {found[-1].status.message}"
 
 
 def _usable(volume: Any, snapshots: Sequence[Any]) -> Iterable[Any]:

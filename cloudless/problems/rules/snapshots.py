@@ -9,7 +9,7 @@ from typing import Any, Final
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.snapshotschedule.model import is_default
-from cloudless.resources.volumesnapshot.model import DATA_LOST
+from cloudless.resources.volumesnapshot.model import DATA_LOST, is_lost
 from cloudless.wording import listed, span
 
 PENDING_MS_MAX: Final = 15 * 60_000
@@ -37,7 +37,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         left = f"the last good one is {span(facts.now_ms - ready[-1].created_at_ms)} old" if ready else "it has none"
         step = f"see `cloudlessctl describe volume {volume} -n {namespace}`"
         # `SnapshotDamaged` and the scrub's problems report the results of checks.
-        if lost := [each for each in stored if each.status.message.startswith("lost:")]:
+        if lost := list(filter(is_lost, stored)):
             cause = f"snapshot {listed([each.metadata.name for each in lost], 3)}: {lost[-1].status.message}; {left}"
             remedy = (
                 "find out what deleted or changed the data, such as a lifecycle rule. A schedule takes a new snapshot; "

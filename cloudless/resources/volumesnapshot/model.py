@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
@@ -121,6 +121,11 @@ class VolumeRepository:
     losses: Annotated[tuple[SnapshotLoss, ...], Since(19)] = ()  # that its latest read-back found
     unread: Annotated[ReadFailure | None, Since(19)] = None  # None: its latest read-back got an answer
     keepers: Annotated[tuple[RepositoryKeeper, ...], Since(19)] = ()  # only these get its chunks; empty: any holder
+
+
+def is_lost(snapshot: Any) -> bool:
+    """Returns whether a snapshot, as the API returns it, lacks objects. A damaged one only has unreadable chunks."""
+    return bool(snapshot.status.reason == DATA_LOST and snapshot.status.message.startswith("lost:"))
 
 
 def validate_snapshot(metadata: Metadata, spec: VolumeSnapshotSpec) -> Iterator[Violation]:
