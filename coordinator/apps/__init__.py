@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.apps.git.controller import GitController
     from cloudless.coordinator.apps.git.returning import return_from
+    from cloudless.coordinator.apps.offsite.copying import ControlPlaneSaving
+    from cloudless.coordinator.apps.offsite.images import ImageSaving
     from cloudless.coordinator.apps.offsite.read_back import ReadBackLoop
     from cloudless.coordinator.apps.offsite.saving import AppSaving
     from cloudless.coordinator.apps.updates.controller import UpdateLoop
@@ -40,6 +42,8 @@ def _loops(backend: Backend) -> list[Loop]:
         GitController(store),
         AppSaving(backend),
         ReadBackLoop(backend),
+        ControlPlaneSaving(backend),
+        ImageSaving(backend),
         UpdateLoop(store, NodeImages(backend), backend.hub.return_grace_ms, rng=rng),
         TrialLoop(store, partial(return_from, backend), backend.hub.return_grace_ms, rng=rng),
         PreparationLoop(store, partial(ask_nodes, backend), rng=rng),

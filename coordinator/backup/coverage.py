@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.resources import KINDS
 
 # Scheduled snapshots are left out: like objects and runs, they change often. The backup interval bounds their loss.
 _IMPORTANT: Final = frozenset(kind.singular for kind in KINDS if kind.name != "VolumeSnapshot")
+# The other tables that decide who may do what, or that a user would have to set up again.
+_ACCESS: Final = frozenset(
+    {"account", "apitoken", "second-factor", "second-factor-requirement", "hostaudience", "authority", "masterkey"}
+    | {"recovery-key", "accessdevice", "bucket", "bucketkey", "certificate", "acme-agreement", "channel"}
+    | {"importedimage", "secrettokens"}
+)
 DOWNLOADED: Final = "cluster.backup_downloaded"
 GAP_MS_MIN: Final = 2_500
 GAP_MS_MAX: Final = 5 * 60_000
@@ -54,6 +62,33 @@ def _change_times_ms(state: State) -> Iterator[int]:
     for contents in state.tables.values():
         if contents.table.kind in _IMPORTANT:
             yield from (getattr(record, "secret", record).updated_at_ms for record in contents.records.values())
+
+
+def fingerprint(state: State) -> str:
+    """Changes with each node, resource, user and credential, and also when one is deleted or revoked."""
+    marks: list[tuple[str, object, object]] = [
+        ("node", key, (each.enrolled_at_ms, sorted(each.labels.items()))) for key, each in state.nodes.items()
+    ]
+    marks += (("user", key, each.revision) for key, each in state.users.items())
+    marks += (("token", key, each.revoked) for key, each in state.tokens.items())
+    for key, workload in state.workloads.items():
+        if workload.spec.step is None and workload.spec.batch is None:
+            marks.append(("workload", key, (workload.deleting, [each.generation for each in workload.history[-1:]])))
+    for contents in state.tables.values():
+        kind, records = contents.table.kind, contents.records.items()
+        if kind in _ACCESS:
+            marks += ((kind, key, each.revision) for key, each in records)
+        elif kind == "volume":  # one that has no node in a backup would start empty after its restore
+            marks += ((kind, key, (each.updated_at_ms, each.status.uid, each.status.phase)) for key, each in records)
+        elif kind in _IMPORTANT:
+            marks += ((kind, key, getattr(each, "secret", each).updated_at_ms) for key, each in records)
+    return hashlib.sha256("\n".join(sorted(map(repr, marks))).encode()).hexdigest()[:32]
+
+
+def at_target(state: State, place: str) -> BackupCopy | None:
+    """The copy at the off-site target, if the latest attempt to store or find it has succeeded."""
+    saved = (each.saved_at_ms for each in protection_of(state).saved_copies if not each.name and each.saved_at_ms)
+    return next((BackupCopy(place, at_ms, at_ms) for at_ms in saved), None)
 
 
 def last_download(state: State, place: str) -> BackupCopy | None:

@@ -20,7 +20,7 @@ its last step, so `bootstrap` finishes it and writes the admin context.
 The snapshot gets an index far above the backup's. Agents ignore assignments with a lower revision than they have, and
 clients resume watches by index. At the backup's own index, the restored fabric would reuse the lost fabric's indexes,
 so agents and clients would mistake old data for new. No agent or client is expected to be more than `REVISION_GAP`
-entries ahead of the backup. The state is bit-identical to the backup's, and the term is kept.
+entries ahead of the backup. The term is kept, and only `suspension` changes the state.
 
 The store has no member configuration, so its first start creates a new cluster, whose id keeps the old coordinators
 out. The restore is refused while they run (`cluster.stale_members`). If they return later, they learn that they were
@@ -42,6 +42,7 @@ import structlog
 from cloudless.backups.control_plane import file_format as backup
 from cloudless.backups.control_plane import histories, recovered
 from cloudless.backups.control_plane.file_format import FORCE_FILE, LOCK_FILE, REQUEST_FILE, STATE, TABLES, BackupInfo
+from cloudless.backups.control_plane.target_copies import MARKER_FILE
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import copy_replay, fence, quorum_recovery
 from cloudless.coordinator.backup.directory import RESTORED_FILE
@@ -50,9 +51,11 @@ from cloudless.coordinator.cluster.join import AUTHORITY, IDENTITY_FILES, IDENTI
 from cloudless.coordinator.core.commands import RecordEvent, RemoveCoordinator
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import snapshot as states
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables import offline
+from cloudless.coordinator.volumes.core.suspension import SuspendOffsiteTarget, suspend
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
@@ -111,7 +114,9 @@ def restore(path: Path, data_dir: Path, *, coordinator_id: str) -> BackupInfo:
     known = {path.name for path in data_dir.iterdir() if quorum_recovery.may_stay(path.name)}
     if (data_dir / recovered.SEGMENTS_FILE).exists():
         known |= {recovered.SEGMENTS_FILE, recovered.FILE, recovered.STAGING}
-    backup.refuse_used(data_dir, except_for=frozenset({REQUEST_FILE, LOCK_FILE, FORCE_FILE, _DRAFT}) | known)
+    backup.refuse_used(
+        data_dir, except_for=frozenset({REQUEST_FILE, LOCK_FILE, FORCE_FILE, MARKER_FILE, _DRAFT}) | known
+    )
     draft = data_dir / _DRAFT
     shutil.rmtree(draft, ignore_errors=True)
     try:
@@ -162,6 +167,10 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> tuple[BackupInfo, 
             )
         elif later := fence.superseded_by(draft.parent):
             index = histories.first_index(seen=max(later, info.index), now_ms=time.time_ns() // 1_000_000)
+        if (draft.parent / MARKER_FILE).exists():
+            transition = Transition(state, index=index, now_ms=info.created_at_ms, actor="", request_id="")
+            suspend(transition, SuspendOffsiteTarget(info.created_at_ms))
+            state = transition.state
         known = state.coordinators.get(coordinator_id)
         if known is not None and known.removed:
             raise InvalidArgument(

@@ -25,6 +25,7 @@ from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.core.model import Severity
 from cloudless.errors import CloudlessError
 from cloudless.machine import is_network_directory
@@ -172,6 +173,8 @@ class ScheduledBackups:
             if self._s3.endpoint:
                 self._uploads.poke()
                 left.append(f"the earlier backups in s3://{self._s3.bucket}/{self._s3.prefix}")
+            if (target := protection_of(self._store.snapshot.state).offsite) and target.covers_all:
+                left.append("the earlier backups at the off-site target")
             return [*left, f"the earlier backups in {own}"] if elsewhere else left
 
     def _restored_at_ms(self) -> int | None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.metrics.volume_snapshots import Sample
-from cloudless.coordinator.storage.snapshots.rules import scheduled
+from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled
 from cloudless.resources.bucket.model import Bucket
 from cloudless.resources.bucket.snapshots import next_due_ms
 
@@ -22,7 +22,7 @@ GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 
 def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
     """Of the `named_max` most overdue buckets."""
-    for bucket in heapq.nsmallest(named_max, scheduled(state.table(Bucket)), key=_due_ms):
+    for bucket in heapq.nsmallest(named_max, scheduled(state), key=_due_ms):
         last, labels = bucket.current_snapshots(), (bucket.metadata.namespace, bucket.metadata.name)
         yield "cloudless_bucket_snapshot_overdue_seconds", max(0, now_ms - _due_ms(bucket)) / 1000, labels
         yield "cloudless_bucket_snapshot_failed", last.failures > 0, labels

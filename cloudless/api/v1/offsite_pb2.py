@@ -27,7 +27,7 @@ from cloudless.api.v1 import master_key_pb2 as cloudless_dot_api_dot_v1_dot_mast
 from cloudless.api.v1 import volume_pb2 as cloudless_dot_api_dot_v1_dot_volume__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/offsite.proto\x12\x10\x63loudless.api.v1\x1a!cloudless/api/v1/master_key.proto\x1a\x1d\x63loudless/api/v1/volume.proto\"\x82\x01\n\rOffsiteTarget\x12:\n\x0b\x64\x65stination\x18\x01 \x01(\x0b\x32%.cloudless.api.v1.SnapshotDestination\x12\x10\n\x08schedule\x18\x02 \x01(\t\x12\x11\n\tkeep_days\x18\x03 \x01(\x05\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\"\x8a\x01\n\x08SavedApp\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x13\n\x0bsaved_at_ms\x18\x04 \x01(\x03\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x06 \x01(\t\x12\x0f\n\x07\x66\x61ilure\x18\x07 \x01(\t\"\xe9\x01\n\x17PutOffsiteTargetRequest\x12/\n\x06target\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.OffsiteTarget\x12O\n\x0b\x63redentials\x18\x02 \x03(\x0b\x32:.cloudless.api.v1.PutOffsiteTargetRequest.CredentialsEntry\x12\x18\n\x10keep_credentials\x18\x03 \x01(\x08\x1a\x32\n\x10\x43redentialsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"I\n\x18PutOffsiteTargetResponse\x12\x10\n\x08warnings\x18\x01 \x03(\t\x12\x1b\n\x13\x63hanged_credentials\x18\x02 \x03(\t\"\x1c\n\x1a\x44\x65leteOffsiteTargetRequest\"\x1d\n\x1b\x44\x65leteOffsiteTargetResponse\"\x1e\n\x1cReadBackOffsiteTargetRequest\"\x1f\n\x1dReadBackOffsiteTargetResponse\"0\n\x17GetOffsiteStatusRequest\x12\x15\n\romit_coverage\x18\x01 \x01(\x08\"\x84\x02\n\x18GetOffsiteStatusResponse\x12/\n\x06target\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.OffsiteTarget\x12(\n\x04\x61pps\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.SavedApp\x12\x14\n\x0c\x63overed_apps\x18\x03 \x01(\x05\x12\x17\n\x0f\x63overed_volumes\x18\x04 \x01(\x05\x12-\n\x07pending\x18\x05 \x03(\x0b\x32\x1c.cloudless.api.v1.OffsiteGap\x12/\n\tuncovered\x18\x06 \x03(\x0b\x32\x1c.cloudless.api.v1.OffsiteGap\"Z\n\nOffsiteGap\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x0e\n\x06\x66\x61iled\x18\x05 \x01(\x08\"\x90\x01\n\x10SetOffsiteTarget\x12/\n\x06target\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.OffsiteTarget\x12\x30\n\x0b\x63redentials\x18\x02 \x03(\x0b\x32\x1b.cloudless.api.v1.SealedKey\x12\x19\n\x11\x65\x61rlier_passwords\x18\x03 \x03(\t\"}\n\x0fRecordSavedApps\x12\x10\n\x08since_ms\x18\x01 \x01(\x03\x12)\n\x05saved\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.SavedApp\x12-\n\tforgotten\x18\x03 \x03(\x0b\x32\x1a.cloudless.api.v1.SavedApp2\xd4\x03\n\x0eOffsiteService\x12i\n\x10PutOffsiteTarget\x12).cloudless.api.v1.PutOffsiteTargetRequest\x1a*.cloudless.api.v1.PutOffsiteTargetResponse\x12r\n\x13\x44\x65leteOffsiteTarget\x12,.cloudless.api.v1.DeleteOffsiteTargetRequest\x1a-.cloudless.api.v1.DeleteOffsiteTargetResponse\x12x\n\x15ReadBackOffsiteTarget\x12..cloudless.api.v1.ReadBackOffsiteTargetRequest\x1a/.cloudless.api.v1.ReadBackOffsiteTargetResponse\x12i\n\x10GetOffsiteStatus\x12).cloudless.api.v1.GetOffsiteStatusRequest\x1a*.cloudless.api.v1.GetOffsiteStatusResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/offsite.proto\x12\x10\x63loudless.api.v1\x1a!cloudless/api/v1/master_key.proto\x1a\x1d\x63loudless/api/v1/volume.proto\"\x96\x01\n\rOffsiteTarget\x12:\n\x0b\x64\x65stination\x18\x01 \x01(\x0b\x32%.cloudless.api.v1.SnapshotDestination\x12\x10\n\x08schedule\x18\x02 \x01(\t\x12\x11\n\tkeep_days\x18\x03 \x01(\x05\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\x12\x12\n\ncovers_all\x18\x05 \x01(\x08\"]\n\tSavedCopy\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x13\n\x0bsaved_at_ms\x18\x04 \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\x05 \x01(\t\"\x8a\x01\n\x08SavedApp\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x13\n\x0bsaved_at_ms\x18\x04 \x01(\x03\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x06 \x01(\t\x12\x0f\n\x07\x66\x61ilure\x18\x07 \x01(\t\"\x8f\x02\n\x17PutOffsiteTargetRequest\x12/\n\x06target\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.OffsiteTarget\x12O\n\x0b\x63redentials\x18\x02 \x03(\x0b\x32:.cloudless.api.v1.PutOffsiteTargetRequest.CredentialsEntry\x12\x18\n\x10keep_credentials\x18\x03 \x01(\x08\x12\x16\n\tcover_all\x18\x04 \x01(\x08H\x00\x88\x01\x01\x1a\x32\n\x10\x43redentialsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x42\x0c\n\n_cover_all\"I\n\x18PutOffsiteTargetResponse\x12\x10\n\x08warnings\x18\x01 \x03(\t\x12\x1b\n\x13\x63hanged_credentials\x18\x02 \x03(\t\"\x1c\n\x1a\x44\x65leteOffsiteTargetRequest\"\x1d\n\x1b\x44\x65leteOffsiteTargetResponse\"\x1e\n\x1cReadBackOffsiteTargetRequest\"\x1f\n\x1dReadBackOffsiteTargetResponse\"0\n\x17GetOffsiteStatusRequest\x12\x15\n\romit_coverage\x18\x01 \x01(\x08\"\xbc\x03\n\x18GetOffsiteStatusResponse\x12/\n\x06target\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.OffsiteTarget\x12(\n\x04\x61pps\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.SavedApp\x12\x14\n\x0c\x63overed_apps\x18\x03 \x01(\x05\x12\x17\n\x0f\x63overed_volumes\x18\x04 \x01(\x05\x12-\n\x07pending\x18\x05 \x03(\x0b\x32\x1c.cloudless.api.v1.OffsiteGap\x12/\n\tuncovered\x18\x06 \x03(\x0b\x32\x1c.cloudless.api.v1.OffsiteGap\x12\x17\n\x0f\x63overed_buckets\x18\x14 \x01(\x05\x12\x0e\n\x06images\x18\x15 \x03(\t\x12+\n\x06\x63opies\x18\x16 \x03(\x0b\x32\x1b.cloudless.api.v1.SavedCopy\x12\x32\n\tsuspended\x18\x17 \x01(\x0b\x32\x1f.cloudless.api.v1.OffsiteTarget\x12\x18\n\x10restored_from_ms\x18\x18 \x01(\x03\x12\x12\n\nlost_nodes\x18\x19 \x03(\t\"Z\n\nOffsiteGap\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x0e\n\x06\x66\x61iled\x18\x05 \x01(\x08\"\x90\x01\n\x10SetOffsiteTarget\x12/\n\x06target\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.OffsiteTarget\x12\x30\n\x0b\x63redentials\x18\x02 \x03(\x0b\x32\x1b.cloudless.api.v1.SealedKey\x12\x19\n\x11\x65\x61rlier_passwords\x18\x03 \x03(\t\"}\n\x0fRecordSavedApps\x12\x10\n\x08since_ms\x18\x01 \x01(\x03\x12)\n\x05saved\x18\x02 \x03(\x0b\x32\x1a.cloudless.api.v1.SavedApp\x12-\n\tforgotten\x18\x03 \x03(\x0b\x32\x1a.cloudless.api.v1.SavedApp\"`\n\x11RecordSavedCopies\x12\x10\n\x08since_ms\x18\x01 \x01(\x03\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12+\n\x06\x63opies\x18\x03 \x03(\x0b\x32\x1b.cloudless.api.v1.SavedCopy\",\n\x14SuspendOffsiteTarget\x12\x14\n\x0c\x62\x61\x63kup_at_ms\x18\x01 \x01(\x03\x32\xd4\x03\n\x0eOffsiteService\x12i\n\x10PutOffsiteTarget\x12).cloudless.api.v1.PutOffsiteTargetRequest\x1a*.cloudless.api.v1.PutOffsiteTargetResponse\x12r\n\x13\x44\x65leteOffsiteTarget\x12,.cloudless.api.v1.DeleteOffsiteTargetRequest\x1a-.cloudless.api.v1.DeleteOffsiteTargetResponse\x12x\n\x15ReadBackOffsiteTarget\x12..cloudless.api.v1.ReadBackOffsiteTargetRequest\x1a/.cloudless.api.v1.ReadBackOffsiteTargetResponse\x12i\n\x10GetOffsiteStatus\x12).cloudless.api.v1.GetOffsiteStatusRequest\x1a*.cloudless.api.v1.GetOffsiteStatusResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,33 +37,39 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PUTOFFSITETARGETREQUEST_CREDENTIALSENTRY']._loaded_options = None
   _globals['_PUTOFFSITETARGETREQUEST_CREDENTIALSENTRY']._serialized_options = b'8\001'
   _globals['_OFFSITETARGET']._serialized_start=119
-  _globals['_OFFSITETARGET']._serialized_end=249
-  _globals['_SAVEDAPP']._serialized_start=252
-  _globals['_SAVEDAPP']._serialized_end=390
-  _globals['_PUTOFFSITETARGETREQUEST']._serialized_start=393
-  _globals['_PUTOFFSITETARGETREQUEST']._serialized_end=626
-  _globals['_PUTOFFSITETARGETREQUEST_CREDENTIALSENTRY']._serialized_start=576
-  _globals['_PUTOFFSITETARGETREQUEST_CREDENTIALSENTRY']._serialized_end=626
-  _globals['_PUTOFFSITETARGETRESPONSE']._serialized_start=628
-  _globals['_PUTOFFSITETARGETRESPONSE']._serialized_end=701
-  _globals['_DELETEOFFSITETARGETREQUEST']._serialized_start=703
-  _globals['_DELETEOFFSITETARGETREQUEST']._serialized_end=731
-  _globals['_DELETEOFFSITETARGETRESPONSE']._serialized_start=733
-  _globals['_DELETEOFFSITETARGETRESPONSE']._serialized_end=762
-  _globals['_READBACKOFFSITETARGETREQUEST']._serialized_start=764
-  _globals['_READBACKOFFSITETARGETREQUEST']._serialized_end=794
-  _globals['_READBACKOFFSITETARGETRESPONSE']._serialized_start=796
-  _globals['_READBACKOFFSITETARGETRESPONSE']._serialized_end=827
-  _globals['_GETOFFSITESTATUSREQUEST']._serialized_start=829
-  _globals['_GETOFFSITESTATUSREQUEST']._serialized_end=877
-  _globals['_GETOFFSITESTATUSRESPONSE']._serialized_start=880
-  _globals['_GETOFFSITESTATUSRESPONSE']._serialized_end=1140
-  _globals['_OFFSITEGAP']._serialized_start=1142
-  _globals['_OFFSITEGAP']._serialized_end=1232
-  _globals['_SETOFFSITETARGET']._serialized_start=1235
-  _globals['_SETOFFSITETARGET']._serialized_end=1379
-  _globals['_RECORDSAVEDAPPS']._serialized_start=1381
-  _globals['_RECORDSAVEDAPPS']._serialized_end=1506
-  _globals['_OFFSITESERVICE']._serialized_start=1509
-  _globals['_OFFSITESERVICE']._serialized_end=1977
+  _globals['_OFFSITETARGET']._serialized_end=269
+  _globals['_SAVEDCOPY']._serialized_start=271
+  _globals['_SAVEDCOPY']._serialized_end=364
+  _globals['_SAVEDAPP']._serialized_start=367
+  _globals['_SAVEDAPP']._serialized_end=505
+  _globals['_PUTOFFSITETARGETREQUEST']._serialized_start=508
+  _globals['_PUTOFFSITETARGETREQUEST']._serialized_end=779
+  _globals['_PUTOFFSITETARGETREQUEST_CREDENTIALSENTRY']._serialized_start=715
+  _globals['_PUTOFFSITETARGETREQUEST_CREDENTIALSENTRY']._serialized_end=765
+  _globals['_PUTOFFSITETARGETRESPONSE']._serialized_start=781
+  _globals['_PUTOFFSITETARGETRESPONSE']._serialized_end=854
+  _globals['_DELETEOFFSITETARGETREQUEST']._serialized_start=856
+  _globals['_DELETEOFFSITETARGETREQUEST']._serialized_end=884
+  _globals['_DELETEOFFSITETARGETRESPONSE']._serialized_start=886
+  _globals['_DELETEOFFSITETARGETRESPONSE']._serialized_end=915
+  _globals['_READBACKOFFSITETARGETREQUEST']._serialized_start=917
+  _globals['_READBACKOFFSITETARGETREQUEST']._serialized_end=947
+  _globals['_READBACKOFFSITETARGETRESPONSE']._serialized_start=949
+  _globals['_READBACKOFFSITETARGETRESPONSE']._serialized_end=980
+  _globals['_GETOFFSITESTATUSREQUEST']._serialized_start=982
+  _globals['_GETOFFSITESTATUSREQUEST']._serialized_end=1030
+  _globals['_GETOFFSITESTATUSRESPONSE']._serialized_start=1033
+  _globals['_GETOFFSITESTATUSRESPONSE']._serialized_end=1477
+  _globals['_OFFSITEGAP']._serialized_start=1479
+  _globals['_OFFSITEGAP']._serialized_end=1569
+  _globals['_SETOFFSITETARGET']._serialized_start=1572
+  _globals['_SETOFFSITETARGET']._serialized_end=1716
+  _globals['_RECORDSAVEDAPPS']._serialized_start=1718
+  _globals['_RECORDSAVEDAPPS']._serialized_end=1843
+  _globals['_RECORDSAVEDCOPIES']._serialized_start=1845
+  _globals['_RECORDSAVEDCOPIES']._serialized_end=1941
+  _globals['_SUSPENDOFFSITETARGET']._serialized_start=1943
+  _globals['_SUSPENDOFFSITETARGET']._serialized_end=1987
+  _globals['_OFFSITESERVICE']._serialized_start=1990
+  _globals['_OFFSITESERVICE']._serialized_end=2458
 # @@protoc_insertion_point(module_scope)

@@ -10,16 +10,32 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class OffsiteTarget(_message.Message):
-    __slots__ = ("destination", "schedule", "keep_days", "since_ms")
+    __slots__ = ("destination", "schedule", "keep_days", "since_ms", "covers_all")
     DESTINATION_FIELD_NUMBER: _ClassVar[int]
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     KEEP_DAYS_FIELD_NUMBER: _ClassVar[int]
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    COVERS_ALL_FIELD_NUMBER: _ClassVar[int]
     destination: _volume_pb2.SnapshotDestination
     schedule: str
     keep_days: int
     since_ms: int
-    def __init__(self, destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., schedule: _Optional[str] = ..., keep_days: _Optional[int] = ..., since_ms: _Optional[int] = ...) -> None: ...
+    covers_all: bool
+    def __init__(self, destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., schedule: _Optional[str] = ..., keep_days: _Optional[int] = ..., since_ms: _Optional[int] = ..., covers_all: bool = ...) -> None: ...
+
+class SavedCopy(_message.Message):
+    __slots__ = ("kind", "name", "digest", "saved_at_ms", "failure")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    SAVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    name: str
+    digest: str
+    saved_at_ms: int
+    failure: str
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., saved_at_ms: _Optional[int] = ..., failure: _Optional[str] = ...) -> None: ...
 
 class SavedApp(_message.Message):
     __slots__ = ("namespace", "name", "created_at_ms", "saved_at_ms", "revision", "digest", "failure")
@@ -40,7 +56,7 @@ class SavedApp(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., digest: _Optional[str] = ..., failure: _Optional[str] = ...) -> None: ...
 
 class PutOffsiteTargetRequest(_message.Message):
-    __slots__ = ("target", "credentials", "keep_credentials")
+    __slots__ = ("target", "credentials", "keep_credentials", "cover_all")
     class CredentialsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -51,10 +67,12 @@ class PutOffsiteTargetRequest(_message.Message):
     TARGET_FIELD_NUMBER: _ClassVar[int]
     CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
     KEEP_CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
+    COVER_ALL_FIELD_NUMBER: _ClassVar[int]
     target: OffsiteTarget
     credentials: _containers.ScalarMap[str, bytes]
     keep_credentials: bool
-    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., credentials: _Optional[_Mapping[str, bytes]] = ..., keep_credentials: bool = ...) -> None: ...
+    cover_all: bool
+    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., credentials: _Optional[_Mapping[str, bytes]] = ..., keep_credentials: bool = ..., cover_all: bool = ...) -> None: ...
 
 class PutOffsiteTargetResponse(_message.Message):
     __slots__ = ("warnings", "changed_credentials")
@@ -87,20 +105,32 @@ class GetOffsiteStatusRequest(_message.Message):
     def __init__(self, omit_coverage: bool = ...) -> None: ...
 
 class GetOffsiteStatusResponse(_message.Message):
-    __slots__ = ("target", "apps", "covered_apps", "covered_volumes", "pending", "uncovered")
+    __slots__ = ("target", "apps", "covered_apps", "covered_volumes", "pending", "uncovered", "covered_buckets", "images", "copies", "suspended", "restored_from_ms", "lost_nodes")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     APPS_FIELD_NUMBER: _ClassVar[int]
     COVERED_APPS_FIELD_NUMBER: _ClassVar[int]
     COVERED_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     PENDING_FIELD_NUMBER: _ClassVar[int]
     UNCOVERED_FIELD_NUMBER: _ClassVar[int]
+    COVERED_BUCKETS_FIELD_NUMBER: _ClassVar[int]
+    IMAGES_FIELD_NUMBER: _ClassVar[int]
+    COPIES_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_FROM_MS_FIELD_NUMBER: _ClassVar[int]
+    LOST_NODES_FIELD_NUMBER: _ClassVar[int]
     target: OffsiteTarget
     apps: _containers.RepeatedCompositeFieldContainer[SavedApp]
     covered_apps: int
     covered_volumes: int
     pending: _containers.RepeatedCompositeFieldContainer[OffsiteGap]
     uncovered: _containers.RepeatedCompositeFieldContainer[OffsiteGap]
-    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., apps: _Optional[_Iterable[_Union[SavedApp, _Mapping]]] = ..., covered_apps: _Optional[int] = ..., covered_volumes: _Optional[int] = ..., pending: _Optional[_Iterable[_Union[OffsiteGap, _Mapping]]] = ..., uncovered: _Optional[_Iterable[_Union[OffsiteGap, _Mapping]]] = ...) -> None: ...
+    covered_buckets: int
+    images: _containers.RepeatedScalarFieldContainer[str]
+    copies: _containers.RepeatedCompositeFieldContainer[SavedCopy]
+    suspended: OffsiteTarget
+    restored_from_ms: int
+    lost_nodes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., apps: _Optional[_Iterable[_Union[SavedApp, _Mapping]]] = ..., covered_apps: _Optional[int] = ..., covered_volumes: _Optional[int] = ..., pending: _Optional[_Iterable[_Union[OffsiteGap, _Mapping]]] = ..., uncovered: _Optional[_Iterable[_Union[OffsiteGap, _Mapping]]] = ..., covered_buckets: _Optional[int] = ..., images: _Optional[_Iterable[str]] = ..., copies: _Optional[_Iterable[_Union[SavedCopy, _Mapping]]] = ..., suspended: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., restored_from_ms: _Optional[int] = ..., lost_nodes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class OffsiteGap(_message.Message):
     __slots__ = ("kind", "namespace", "name", "cause", "failed")
@@ -135,3 +165,19 @@ class RecordSavedApps(_message.Message):
     saved: _containers.RepeatedCompositeFieldContainer[SavedApp]
     forgotten: _containers.RepeatedCompositeFieldContainer[SavedApp]
     def __init__(self, since_ms: _Optional[int] = ..., saved: _Optional[_Iterable[_Union[SavedApp, _Mapping]]] = ..., forgotten: _Optional[_Iterable[_Union[SavedApp, _Mapping]]] = ...) -> None: ...
+
+class RecordSavedCopies(_message.Message):
+    __slots__ = ("since_ms", "kind", "copies")
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    COPIES_FIELD_NUMBER: _ClassVar[int]
+    since_ms: int
+    kind: str
+    copies: _containers.RepeatedCompositeFieldContainer[SavedCopy]
+    def __init__(self, since_ms: _Optional[int] = ..., kind: _Optional[str] = ..., copies: _Optional[_Iterable[_Union[SavedCopy, _Mapping]]] = ...) -> None: ...
+
+class SuspendOffsiteTarget(_message.Message):
+    __slots__ = ("backup_at_ms",)
+    BACKUP_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    backup_at_ms: int
+    def __init__(self, backup_at_ms: _Optional[int] = ...) -> None: ...

@@ -64,20 +64,26 @@ class UnmanagedData(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., namespace: _Optional[str] = ..., workload: _Optional[str] = ..., path: _Optional[str] = ..., node_id: _Optional[str] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class FabricProtection(_message.Message):
-    __slots__ = ("metadata", "revision", "copies", "offsite", "earlier_passwords", "saved_apps")
+    __slots__ = ("metadata", "revision", "copies", "offsite", "earlier_passwords", "saved_apps", "saved_copies", "suspended", "restored_from_ms")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     COPIES_FIELD_NUMBER: _ClassVar[int]
     OFFSITE_FIELD_NUMBER: _ClassVar[int]
     EARLIER_PASSWORDS_FIELD_NUMBER: _ClassVar[int]
     SAVED_APPS_FIELD_NUMBER: _ClassVar[int]
+    SAVED_COPIES_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_FROM_MS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     revision: int
     copies: bool
     offsite: _offsite_pb2.OffsiteTarget
     earlier_passwords: _containers.RepeatedScalarFieldContainer[str]
     saved_apps: _containers.RepeatedCompositeFieldContainer[_offsite_pb2.SavedApp]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., copies: bool = ..., offsite: _Optional[_Union[_offsite_pb2.OffsiteTarget, _Mapping]] = ..., earlier_passwords: _Optional[_Iterable[str]] = ..., saved_apps: _Optional[_Iterable[_Union[_offsite_pb2.SavedApp, _Mapping]]] = ...) -> None: ...
+    saved_copies: _containers.RepeatedCompositeFieldContainer[_offsite_pb2.SavedCopy]
+    suspended: _offsite_pb2.OffsiteTarget
+    restored_from_ms: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., copies: bool = ..., offsite: _Optional[_Union[_offsite_pb2.OffsiteTarget, _Mapping]] = ..., earlier_passwords: _Optional[_Iterable[str]] = ..., saved_apps: _Optional[_Iterable[_Union[_offsite_pb2.SavedApp, _Mapping]]] = ..., saved_copies: _Optional[_Iterable[_Union[_offsite_pb2.SavedCopy, _Mapping]]] = ..., suspended: _Optional[_Union[_offsite_pb2.OffsiteTarget, _Mapping]] = ..., restored_from_ms: _Optional[int] = ...) -> None: ...
 
 class SetDefaultProtection(_message.Message):
     __slots__ = ("copies",)

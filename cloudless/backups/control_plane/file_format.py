@@ -298,16 +298,16 @@ def extract(path: Path, directory: Path) -> BackupInfo:
     return info
 
 
-def place(path: Path, data_dir: Path) -> BackupInfo:
+def place(path: Path, data_dir: Path, *, beside: str = "") -> BackupInfo:
     """Stages the backup in `data_dir`, which must be empty or absent, for its coordinator's first start. The file gets
     the directory's owner, which is the service's user. Raises Corrupt, NotFound, FailedPrecondition (DataDirNotEmpty),
-    DiskFull, OSError.
+    DiskFull, OSError. `beside` names a file that may be there already.
     """
     info = verify(path)
     make_private_directory(data_dir.resolve())  # systemd makes it a symlink, whose target may have been removed
     for left_over in data_dir.glob(f".{REQUEST_FILE}.*"):  # from an interrupted copy
         left_over.unlink()
-    refuse_used(data_dir, except_for=frozenset({LOCK_FILE, FORCE_FILE}))
+    refuse_used(data_dir, except_for=frozenset({LOCK_FILE, FORCE_FILE, beside}))
     data_dir.chmod(PRIVATE_DIRECTORY)
     with _opened(path) as file, BackupWriter(data_dir / REQUEST_FILE) as writer:
         writer.give_to_owner_of(data_dir)

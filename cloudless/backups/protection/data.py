@@ -88,7 +88,7 @@ def _control_plane_step(statuses: Sequence[Any]) -> str:
             return f"store the recovery key elsewhere, then delete {each.recovery_key_file} on {each.coordinator_id}"
         if each.HasField("recovery_key_id") and not each.recovery_key_id:
             return "run `cloudlessctl backup key`"
-    return "add a node on another machine, or set backup.s3"
+    return "add a node on another machine, or run `cloudlessctl backup target --cover all`"
 
 
 @dataclass(slots=True)
@@ -281,7 +281,7 @@ class Bucket(Data):
             location=counted(health.survives_with_absent + 1, "node") if health and spread else "object store",
             size_bytes=bucket.status.size_bytes,
             copies=[copy] if taken.taken_at_ms else [],
-            schedule=policy.schedule or (SCHEDULE if bucket.spec.HasField("snapshots") else ""),
+            schedule=policy.schedule or (SCHEDULE if bucket.spec.HasField("snapshots") or taken.location else ""),
             checked_at_ms=taken.taken_at_ms,  # each snapshot ends with a check
             warning=taken.message,
             next_step="set its spec.snapshots, or keep its objects and the control plane on several machines",

@@ -48,7 +48,8 @@ class Stored:
     @property
     def source(self) -> str:
         """Such as volume/default/pgdata; empty if it is unknown."""
-        return f"{self.about.kind}/{self.about.namespace}/{self.about.source}" if self.about.source else ""
+        about = self.about
+        return "/".join(filter(None, (about.kind, about.namespace, about.source))) if about.source else ""
 
     @property
     def history(self) -> object:

@@ -70,7 +70,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
         cause = f"every backup is on {whose} own machine"
     cause += ": if that machine is lost, so are the fabric's state, its secrets and all objects"
     step = (
-        f"set backup.s3, add a node or coordinators on other machines, or run regularly on another machine: {_TAKE_ONE}"
+        "set an off-site target with --cover all (`cloudlessctl backup target`) or set backup.s3, add a node or "
+        f"coordinators on other machines, or run regularly on another machine: {_TAKE_ONE}"
     )
     yield _warning("", "NoRemoteCopy", cause, step)
 

@@ -64,7 +64,7 @@ def _of_volume(volume: Any, policy: Any, snapshots: list[Any], now_ms: int) -> I
 
 def _of_bucket(bucket: Any, now_ms: int) -> Iterator[_Finding]:
     spec, taken = bucket.spec.snapshots, bucket.snapshots
-    if not bucket.spec.HasField("snapshots"):
+    if not (bucket.spec.HasField("snapshots") or bucket.HasField("snapshots")):
         return
     step = f"see `cloudlessctl describe bucket {bucket.metadata.name} -n {bucket.metadata.namespace}`"
     latest, policy = _latest(taken.taken_at_ms, now_ms), BucketSnapshotPolicy(spec.schedule, spec.time_zone)

@@ -15,6 +15,8 @@ from cloudless.resources.volume.policy import SnapshotDestination, SnapshotPolic
 
 SCHEDULE: Final = "@daily"  # the default
 NEVER_MS: Final = 2**62
+RESTORING: Final = "cloudless.dev/restoring"  # a label, whose value is the id of the snapshot that fills the bucket
+WHOLE_FABRIC: Final = "fabric"  # its value from the restore of a whole fabric until a snapshot is chosen
 
 
 @quick_frozen

@@ -16,25 +16,34 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import members
 from cloudless.coordinator.apps.offsite import backups, coverage
 from cloudless.coordinator.apps.offsite.read_back import read_back_now
-from cloudless.coordinator.apps.offsite.state import KEY_PREFIX, RecordSavedApps, SetOffsiteTarget, stored_credentials
+from cloudless.coordinator.apps.offsite.state import (
+    KEY_PREFIX,
+    RecordSavedApps,
+    RecordSavedCopies,
+    SetOffsiteTarget,
+    stored_credentials,
+)
 from cloudless.coordinator.backup.upload import in_daemon_thread
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.volumes.core.generations import may_follow_former
 from cloudless.coordinator.volumes.core.protection import (
+    COVER_SCHEMA,
     KEEP_DAYS,
     KEEP_DAYS_MAX,
     OFFSITE_RECENT,
     OffsiteTarget,
     SavedApp,
-    offsite_for,
     protection_of,
 )
 from cloudless.coordinator.volumes.core.snapshots import own_snapshots
 from cloudless.coordinator.volumes.snapshots import default_snapshots
 from cloudless.core.replacing import replace
+from cloudless.core.secret import SecretRecord
 from cloudless.core.violations import Violation
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
 from cloudless.resources.app.model import App
@@ -50,6 +59,11 @@ _CHANGED: Final = (
     "the password has changed, so everything is uploaded again. Without this fabric, the copies that were made until "
     "now need the earlier password: keep it for as long as you keep them"
 )
+_SHARED: Final = (
+    "the password is also in the secret {}, whose users and nodes can therefore take control of the fabric; give the "
+    "target a password of its own"
+)
+_EXTERNAL_KEY: Final = "no copy has the external master key, which a restore of the whole fabric needs; keep it too"
 
 
 def violations(target: OffsiteTarget) -> Iterator[Violation]:
@@ -77,16 +91,16 @@ def setting(state: State, envelope: Envelope, target: OffsiteTarget, given: Mapp
     )
 
 
-def shortening(state: State, before: OffsiteTarget, after: OffsiteTarget) -> str:
-    """Describes what a shorter retention deletes; empty if the retention is not shorter."""
-    old_days, days = before.keep_days or KEEP_DAYS, after.keep_days or KEEP_DAYS
-    if days >= old_days:
+def shortening(before: State, after: State) -> str:
+    """Describes what the shorter retention of the second state's target deletes; empty if it is not shorter."""
+    old, new = protection_of(before).offsite, protection_of(after).offsite
+    if old is None or new is None or (days := new.keep_days or KEEP_DAYS) >= (old_days := old.keep_days or KEEP_DAYS):
         return ""
     expiring = []
-    for volume in state.table(PersistentVolume).values():
-        ready = [each for each in own_snapshots(state, volume) if each.status.phase is SnapshotPhase.READY]
-        daily = default_snapshots.daily(state, volume, ready) if offsite_for(state, volume) else []
-        expiring += [each for each in daily[days:] if each not in ready[-OFFSITE_RECENT:]]
+    for volume in before.table(PersistentVolume).values():
+        ready = [each for each in own_snapshots(before, volume) if each.status.phase is SnapshotPhase.READY]
+        kept, keeps = (default_snapshots.daily(state, volume, ready) for state in (before, after))
+        expiring += [each for each in ready[:-OFFSITE_RECENT] if each in kept and each not in keeps]
     names = listed(sorted({f"{each.metadata.namespace}/{each.spec.volume}" for each in expiring}))
     now = f"{counted(len(expiring), 'snapshot')} of {names} now" if expiring else "none of a volume yet"
     return f"the retention falls from {old_days} to {counted(days, 'day')}, which deletes older snapshots: {now}"
@@ -98,7 +112,9 @@ class Offsite(BaseHandlers):
         refuse_violations(violations(target))
         await backend.store.read_barrier()
         state, envelope = backend.state, Envelope.of(backend.keyring)
-        before = protection_of(state).offsite
+        before = protection_of(state).offsite or protection_of(state).suspended
+        covers_all = request.cover_all if request.HasField("cover_all") else bool(before and before.covers_all)
+        target = replace(target, covers_all=covers_all and schema_of_all(state) >= COVER_SCHEMA)
         earlier = destinations.credentials(state, envelope, "", before.destination, now_ms=0) if before else {}
         # Keys are never sent to another server than the one that they were given for.
         keeps = request.keep_credentials and before and before.destination.endpoint == target.destination.endpoint
@@ -117,12 +133,26 @@ class Offsite(BaseHandlers):
             ) from None
         changed = sorted(name for name in {*values, *earlier} - {_BUCKET} if values.get(name) != earlier.get(name))
         if before is not None:
-            warnings += (_CHANGED * ("PASSWORD" in changed), shortening(backend.state, before, target))
+            warnings.append(_CHANGED * ("PASSWORD" in changed))
+        if target.covers_all:
+            warnings += await work_pool.run(current().caller.share, self._exposures, state, values["PASSWORD"])
         await backend.write_prepared(lambda state: setting(state, envelope, target, values))
+        warnings.append(shortening(state, backend.state))
         await read_back_now(backend)
         return pb.PutOffsiteTargetResponse(
             warnings=filter(None, warnings), changed_credentials=changed if before else ()
         )
+
+    def _exposures(self, state: State, password: bytes) -> list[str]:
+        """Warnings about the control plane's copy: who else can open it, and what else it needs."""
+        envelope, sharing = Envelope.of(self._backend.keyring), []
+        for key, record in sorted(state.table(SecretRecord).items()):
+            with contextlib.suppress(CloudlessError):
+                sharing += ["/".join(key)] * any(password in each for each in envelope.open(record).values())
+        return [
+            _SHARED.format(listed(sharing)) * bool(sharing),
+            _EXTERNAL_KEY * bool(self._backend.config.master_key.source),
+        ]
 
     async def DeleteOffsiteTarget(
         self, request: pb.DeleteOffsiteTargetRequest, context: Any
@@ -137,13 +167,15 @@ class Offsite(BaseHandlers):
         if (protection := protection_of(self._backend.state)).offsite is not None:
             unread = tuple(replace(each, digest="", failure="") for each in protection.saved_apps)
             await self._backend.write(RecordSavedApps(protection.offsite.since_ms, unread))  # `saving` reads these back
+            for kind in sorted({each.kind for each in protection.saved_copies}):  # and `copying` these
+                await self._backend.write(RecordSavedCopies(protection.offsite.since_ms, kind), suffix=f"#{kind}")
             await read_back_now(self._backend)
         return pb.ReadBackOffsiteTargetResponse()
 
     async def GetOffsiteStatus(self, request: pb.GetOffsiteStatusRequest, context: Any) -> pb.GetOffsiteStatusResponse:
         state = self._backend.state
         if (target := protection_of(state).offsite) is None:
-            return pb.GetOffsiteStatusResponse()
+            return self._suspension(state)
         response = pb.GetOffsiteStatusResponse()
         if not request.omit_coverage:
             response = await work_pool.run(current().caller.share, self._coverage, state, target)
@@ -151,7 +183,22 @@ class Offsite(BaseHandlers):
         response.apps.extend(
             to_proto(replace(each, digest=""), pb.SavedApp) for each in protection_of(state).saved_apps
         )
+        for copy in protection_of(state).saved_copies:
+            response.copies.append(to_proto(replace(copy, digest=copy.digest if copy.name else ""), pb.SavedCopy))
         return response
+
+    def _suspension(self, state: State) -> pb.GetOffsiteStatusResponse:
+        record, index = protection_of(state), self._backend.store.snapshot.index
+        if record.suspended is None:
+            return pb.GetOffsiteStatusResponse()
+        former = (node.id for node in state.nodes.values() if node.enrolled_at_ms <= record.restored_from_ms)
+        absent = set(former) - self._backend.hub.connected()
+        return pb.GetOffsiteStatusResponse(
+            suspended=to_proto(record.suspended, pb.OffsiteTarget),
+            restored_from_ms=record.restored_from_ms,
+            lost_nodes=sorted(each for each in absent if may_follow_former(state, each, index=index)),
+            images=sorted({each.name for each in coverage.used_images(state)}),
+        )
 
     def _coverage(self, state: State, target: OffsiteTarget) -> pb.GetOffsiteStatusResponse:
         envelope, key = Envelope.of(self._backend.keyring), self._backend.keyring.derive(backups.DIGEST_PURPOSE)

@@ -9,9 +9,14 @@ from typing import Final
 
 from cloudless.api.v1 import offsite_pb2 as pb
 from cloudless.coordinator.access.core.policy.images import image_name
+from cloudless.coordinator.backup.coverage import fingerprint
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.apply.imports import ImportedImage
-from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp, protection_of
+from cloudless.coordinator.rpc.services.held_images import of_workflow
+from cloudless.coordinator.storage.buckets import grants
+from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled, with_policy
+from cloudless.coordinator.storage.snapshots import rules as bucket_rules
+from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedApp, SavedCopy, protection_of
 from cloudless.coordinator.volumes.core.restore_points import has_data
 from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.volumes.core.snapshots import (
@@ -21,6 +26,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
     own_snapshots,
     repository_of,
 )
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.rules.image import BUILT_REGISTRY, references_of
 from cloudless.core.storage.bucket_access import LOG_ARCHIVE
@@ -28,10 +34,12 @@ from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.model import App
 from cloudless.resources.bucket.model import Bucket, is_internal
 from cloudless.resources.volume.model import PersistentVolume, is_external
-from cloudless.resources.volume.policy import location_of
+from cloudless.resources.volume.policy import SnapshotDestination, location_of
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository
 
+IMAGE, CONTROL_PLANE = "image", "control plane"
 _GAPS_MAX: Final = 500
+_NOT_ASKED: Final = "the target covers only apps and volumes"
 _SYSTEM: Final = LOG_ARCHIVE[0]
 
 
@@ -40,7 +48,12 @@ def of(state: State, target: OffsiteTarget, is_current: Callable[[App, SavedApp]
     volumes = [each for _, each in sorted(state.table(PersistentVolume).items()) if has_data(each)]
     covered = [each for each in volumes if _is_covered(state, each, target)]
     apps = [each for _, each in sorted(state.table(App).items()) if each.history]
+    buckets = [each for each in scheduled(state) if _destination(each) == target.destination]
+    images = used_images(state)
+    copies = (control_plane(state), *(each for each in images if each.digest)) if target.covers_all else ()
     pending = (
+        *_pending_copies(state, copies),
+        *filter(None, (_pending_bucket(state, each) for each in buckets)),
         *_pending_apps(state, apps, is_current),
         *filter(None, (_pending_volume(state, each, target) for each in covered)),
     )
@@ -48,17 +61,81 @@ def of(state: State, target: OffsiteTarget, is_current: Callable[[App, SavedApp]
     return pb.GetOffsiteStatusResponse(
         covered_apps=len(apps),
         covered_volumes=len(covered),
+        covered_buckets=len(buckets),
+        images=sorted({each.name for each in images}),
         pending=pending[:_GAPS_MAX],
-        uncovered=islice((*others, *_uncovered(state)), _GAPS_MAX),
+        uncovered=islice((*others, *_uncovered(state, target, images)), _GAPS_MAX),
     )
 
 
 def local_images(state: State, workloads: Iterable[WorkloadRecord]) -> list[str]:
     """The references that were built or imported into the fabric, so that no registry may have them."""
-    names = {each: image_name(each) for record in workloads for each in references_of(record.spec)}
+    return _local(state, (each for record in workloads for each in references_of(record.spec)))
+
+
+def used_images(state: State) -> list[SavedCopy]:
+    """The built and imported images of workloads and workflows. A tag has one for each architecture, or one without a
+    digest if its import was not recorded."""
+    versions = (each for each in state.table(WorkflowVersion).values() if not each.retired)
+    references = {
+        *local_images(state, _workloads(state)),
+        *_local(state, (one for each in versions for one in of_workflow(each.spec))),
+    }
+    found: list[SavedCopy] = []
+    for reference in sorted(references):
+        name = image_name(reference)
+        platforms = state.table(ImportedImage).get(("", str(name)), ImportedImage()).platforms
+        digests = [name.digest] if name.digest else sorted({one for each in platforms for one in each.manifests[:1]})
+        found += (SavedCopy(IMAGE, reference, digest) for digest in digests or [""])
+    return found
+
+
+def control_plane(state: State) -> SavedCopy:
+    return SavedCopy(CONTROL_PLANE, digest=fingerprint(state))
+
+
+def _workloads(state: State) -> list[WorkloadRecord]:
+    records = (each for key, each in sorted(state.workloads.items()) if key[0] != _SYSTEM and not each.deleting)
+    return [each for each in records if each.spec.step is None and each.spec.batch is None]
+
+
+def _destination(bucket: Bucket) -> SnapshotDestination | None:
+    return bucket.spec.snapshots.destination if bucket.spec.snapshots else None
+
+
+def _pending_copies(state: State, wanted: Iterable[SavedCopy]) -> Iterator[pb.OffsiteGap]:
+    saved = {each.wanted: each for each in protection_of(state).saved_copies}
+    for copy in (saved.get(each, each) for each in wanted):
+        if not copy.saved_at_ms:
+            cause = copy.failure or ("it is being copied" if copy.name else "its latest state is being copied")
+            yield pb.OffsiteGap(kind=copy.kind, name=copy.name, cause=cause, failed=bool(copy.failure))
+
+
+def _pending_bucket(state: State, bucket: Bucket) -> pb.OffsiteGap | None:
+    last, metadata = bucket.current_snapshots(), bucket.metadata
+    if last.latest and not bucket_rules.has_outgrown(state, bucket):
+        return None
+    failure = grants.snapshot_obstacle(state, bucket) or (last.message if last.failures and not last.node_id else "")
+    cause = failure or "its first snapshot is being taken"
+    return pb.OffsiteGap(
+        kind="bucket", namespace=metadata.namespace, name=metadata.name, cause=cause, failed=bool(failure)
+    )
+
+
+def _local(state: State, references: Iterable[str]) -> list[str]:
+    names = {each: image_name(each) for each in references}
     imported = state.table(ImportedImage)
+    by_digest = {
+        f"{image_name(each.name).repository}@{digest}"
+        for each in (imported.values() if any(name.digest for name in names.values()) else ())
+        for digest in (*each.superseded, *(one for platform in each.platforms for one in platform.manifests))
+    }
     return sorted(
-        each for each, name in names.items() if name.registry == BUILT_REGISTRY or ("", str(name)) in imported
+        each
+        for each, name in names.items()
+        if name.registry == BUILT_REGISTRY
+        or ("", str(name)) in imported
+        or f"{name.repository}@{name.digest}" in by_digest
     )
 
 
@@ -119,16 +196,19 @@ def _uncovered_volume(state: State, volume: PersistentVolume) -> pb.OffsiteGap:
     return pb.OffsiteGap(kind="volume", namespace=volume.metadata.namespace, name=volume.metadata.name, cause=cause)
 
 
-def _uncovered(state: State) -> Iterator[pb.OffsiteGap]:
+def _uncovered(state: State, target: OffsiteTarget, images: Iterable[SavedCopy]) -> Iterator[pb.OffsiteGap]:
     for (namespace, name), bucket in sorted(state.table(Bucket).items()):
-        if not is_internal(name) and namespace != _SYSTEM and bucket.spec.snapshots is None:
-            cause = "a bucket needs a spec.snapshots of its own"
-            yield pb.OffsiteGap(kind="bucket", namespace=namespace, name=name, cause=cause)
-    records = [each for key, each in sorted(state.workloads.items()) if key[0] != _SYSTEM and not each.deleting]
-    records = [each for each in records if each.spec.step is None and each.spec.batch is None]
-    for reference in local_images(state, records):
-        yield pb.OffsiteGap(kind="image", name=reference, cause="it was built or imported; keep its source or archive")
-    for record in records:
+        to = _destination(with_policy(state, bucket))
+        if not is_internal(name) and namespace != _SYSTEM and to != target.destination:
+            cause = f"its snapshots go to {location_of(to)}" if to else "it has opted out" if target.covers_all else ""
+            yield pb.OffsiteGap(kind="bucket", namespace=namespace, name=name, cause=cause or _NOT_ASKED)
+    for name in sorted({each.name for each in images if not (each.digest and target.covers_all)}):
+        cause = "its digest is unknown; import it again" if target.covers_all else _NOT_ASKED
+        yield pb.OffsiteGap(kind=IMAGE, name=name, cause=cause)
+    if target.covers_all:  # the control plane has every workload
+        return
+    yield pb.OffsiteGap(kind=CONTROL_PLANE, cause=_NOT_ASKED)
+    for record in _workloads(state):
         if APP not in record.metadata.labels:
             cause = "it is in no app, so only its volumes are covered; see `cloudlessctl app apply --take-over`"
             yield pb.OffsiteGap(

@@ -22,6 +22,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled
 from cloudless.coordinator.storage.snapshots import rules
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.volumes.core.protection import protection_of
@@ -61,7 +62,7 @@ class Reader:
         self._state, self._now_ms, self._earlier, self._known = state, now_ms, self._known, {}
         self._outages: dict[str, str] = {}  # by endpoint: an error for which each further listing would wait as long
         volumes = (self._of_volume(each) for _, each in sorted(state.table(VolumeRepository).items()))
-        return list(itertools.chain(*volumes, *map(self._of_bucket, rules.scheduled(state.table(Bucket)))))
+        return list(itertools.chain(*volumes, *map(self._of_bucket, scheduled(state))))
 
     def _of_volume(self, repository: VolumeRepository) -> Iterator[Command]:
         (namespace, name), to = REPOSITORIES.key(repository), repository.destination

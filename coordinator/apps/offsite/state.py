@@ -11,10 +11,21 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core.protection import PROTECTION, SCHEMA, OffsiteTarget, SavedApp, protection_of
+from cloudless.coordinator.storage.buckets.state import TABLE as BUCKETS
+from cloudless.coordinator.volumes.core.protection import (
+    COVER_SCHEMA,
+    PROTECTION,
+    SCHEMA,
+    OffsiteTarget,
+    SavedApp,
+    SavedCopy,
+    protection_of,
+)
+from cloudless.coordinator.volumes.core.suspension import SuspendOffsiteTarget, suspend
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.resources.bucket.model import Bucket
 from cloudless.resources.volume.policy import location_of
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 
@@ -35,6 +46,13 @@ class RecordSavedApps(Command):
     forgotten: tuple[SavedApp, ...] = ()
 
 
+@quick_frozen
+class RecordSavedCopies(Command):
+    since_ms: int = 0
+    kind: str = ""
+    copies: tuple[SavedCopy, ...] = ()
+
+
 def stored_credentials(state: State) -> Iterator[SealedKey]:
     """The target's, and those of earlier targets that still have snapshots."""
     return (each for _, each in sorted(state.table(SealedKey).items()) if each.name.startswith(KEY_PREFIX))
@@ -42,7 +60,7 @@ def stored_credentials(state: State) -> Iterator[SealedKey]:
 
 def set_target(t: Transition, command: SetOffsiteTarget) -> ApplyResult:
     before, target = protection_of(t.state), command.target
-    if target is None and before.offsite is None:
+    if target is None and before.offsite is None and before.suspended is None:
         return t.accepted("unchanged")
     for key in command.credentials:
         sealed_keys.add(t, key, name=key.name, namespace="")
@@ -57,7 +75,12 @@ def set_target(t: Transition, command: SetOffsiteTarget) -> ApplyResult:
     passwords = tuple(each for each in command.earlier_passwords if each in used)
     # Whoever sets it again may have emptied the bucket, or mended what failed, so each copy is read back.
     saved = tuple(replace(each, digest="", failure="") for each in before.saved_apps) if earlier else ()
-    t.put(PROTECTION, replace(before, offsite=target, earlier_passwords=passwords, saved_apps=saved))
+    after = replace(before, offsite=target, earlier_passwords=passwords, saved_apps=saved)
+    t.put(PROTECTION, replace(after, saved_copies=(), suspended=None, restored_from_ms=0))
+    if target and target.covers_all and not earlier:  # the buckets' snapshots so far may need another password
+        for name, bucket in sorted(t.state.table(Bucket).items()):
+            if bucket.spec.snapshots is None and bucket.snapshots is not None:
+                t.rewrite(BUCKETS, t.state.table(Bucket).set(name, replace(bucket, snapshots=None)))
     text = f"the off-site target is {location_of(target.destination) if target else 'removed'}"
     t.emit("cluster.offsite_target", "cluster", text)
     return t.accepted("updated")
@@ -74,7 +97,18 @@ def record_saved_apps(t: Transition, command: RecordSavedApps) -> ApplyResult:
     return t.accepted("updated")
 
 
+def record_saved_copies(t: Transition, command: RecordSavedCopies) -> ApplyResult:
+    before = protection_of(t.state)
+    if before.offsite is None or before.offsite.since_ms != command.since_ms:
+        return t.accepted("unchanged")
+    others = (each for each in before.saved_copies if each.kind != command.kind)
+    t.put(PROTECTION, replace(before, saved_copies=(*others, *command.copies)))
+    return t.accepted("updated")
+
+
 COMMANDS: Final = (
+    CommandType(SuspendOffsiteTarget, suspend, since=COVER_SCHEMA),
+    CommandType(RecordSavedCopies, record_saved_copies, since=COVER_SCHEMA),
     CommandType(SetOffsiteTarget, set_target, since=SCHEMA),
     CommandType(RecordSavedApps, record_saved_apps, since=SCHEMA),
 )

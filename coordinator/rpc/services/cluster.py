@@ -40,7 +40,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 from cloudless.machine import is_own_address, machine_id
-from cloudless.problems.rules.backups import DOWNLOAD
+from cloudless.problems.rules.backups import BUCKET, DOWNLOAD
 
 # Reasons that mean the coordinator is not a member: it never joined, or the engine does not manage members.
 _LEFT_BEHIND_MAX: Final = 1000
@@ -104,7 +104,7 @@ class Cluster:
         weights, pacer = backend.config.scheduler, backend.hub.pacer
         sees_nodes = (caller := current().caller).kind == COORDINATOR or caller.may(Role.VIEWER, EVERYWHERE)
         recovery_copies = (copy if sees_nodes else replace(copy, node_id="") for copy in recovery.copies)
-        copies = (*backups.copies, counts.download, *recovery_copies)
+        copies = (*backups.copies, counts.download, coverage.at_target(state, BUCKET), *recovery_copies)
         return pb.GetStatusResponse(
             version=version(),
             coordinator_id=backend.config.id,

@@ -68,7 +68,7 @@ def _holds(state: State) -> Iterator[tuple[Iterable[str], str]]:
             yield revision.references, f"revision {revision.number} of app {'/'.join(key)}"
     for version in state.table(WorkflowVersion).values():
         if version.live_runs or not version.retired:
-            yield _of_workflow(version.spec), f"workflow {version.namespace}/{version.name}"
+            yield of_workflow(version.spec), f"workflow {version.namespace}/{version.name}"
 
 
 def of_kept_runs(view: View, state: State) -> set[str]:
@@ -81,12 +81,12 @@ def of_kept_runs(view: View, state: State) -> set[str]:
     for namespace, name, uid in versions:
         if (current := current_version(state, namespace, name)) and current.first_uid <= uid != current.uid:
             ((spec,),) = view.query("SELECT spec FROM workflow_versions WHERE uid = ?", (uid,))
-            found.update(_of_workflow(spec))
+            found.update(of_workflow(spec))
     return found
 
 
 @lru_cache(1024)
-def _of_workflow(data: bytes) -> frozenset[str]:
+def of_workflow(data: bytes) -> frozenset[str]:
     return frozenset(jobs_of(data))
 
 

@@ -21,6 +21,7 @@ from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.coordinator.storage.buckets import gateway_api, grants, key_api, sealing
 from cloudless.coordinator.storage.buckets.keys import bucket_not_found
+from cloudless.coordinator.storage.buckets.snapshot_policy import with_policy
 from cloudless.coordinator.storage.buckets.state import TABLE, DeleteBucket
 from cloudless.coordinator.storage.core.object_store import usage_of
 from cloudless.coordinator.storage.core.storage_nodes import holders
@@ -83,10 +84,10 @@ class Buckets(KindHandlers[Bucket, BucketSpec]):
 
 
 def _snapshots(state: State, bucket: Bucket) -> BucketSnapshots | None:
-    if bucket.spec.snapshots is None:
+    if (bucket := with_policy(state, bucket)).spec.snapshots is None:
         return None
     known = bucket.current_snapshots()
-    return replace(known, message=grants.unserved(state, bucket) or known.message)
+    return replace(known, message=grants.snapshot_obstacle(state, bucket) or known.message)
 
 
 SERVICERS: Final = (Buckets.servicer(), key_api.SERVICER, gateway_api.SERVICER)

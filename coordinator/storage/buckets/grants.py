@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.buckets import keys, published
+from cloudless.coordinator.storage.buckets.snapshot_policy import with_policy
 from cloudless.coordinator.storage.buckets.state import bucket_named
 from cloudless.coordinator.volumes.core.tasks import bucket_grants
 from cloudless.core.model import Node, Replica, ReplicaPhase
@@ -33,6 +34,7 @@ from cloudless.core.storage.bucket_access import (
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.bucket import public
 from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
+from cloudless.resources.bucket.snapshots import RESTORING
 from cloudless.resources.ingress.buckets import S3, SITE
 
 INTERNAL_KEY_PREFIX: Final = "CLI-"  # followed by the bucket's name
@@ -110,6 +112,13 @@ def unserved(state: State, bucket: Bucket) -> str:
     return f"no node may read the bucket; an administrator can choose one: {label}"
 
 
+def snapshot_obstacle(state: State, bucket: Bucket) -> str:
+    """Why no snapshot of the bucket can be taken; empty if one can."""
+    if RESTORING in bucket.metadata.labels:
+        return f"its restore is incomplete; finish it, or remove its label {RESTORING}"
+    return unserved(state, bucket)
+
+
 def _step_bucket(state: State, replica: Replica) -> str:
     spec = state.spec_of(replica)
     if spec is None or spec.step is None or replica.status.phase is ReplicaPhase.LOST or is_internal(spec.step.bucket):
@@ -165,7 +174,8 @@ def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant |
         return None if bucket is None or write is None else internal_grant(bucket, node.id, write=write)
     if access_key_id.startswith(SNAPSHOT_KEY_PREFIX):
         bucket = bucket_named(state, access_key_id.removeprefix(SNAPSHOT_KEY_PREFIX))
-        if bucket is None or bucket.current_snapshots().node_id != node.id or not serves(state, node.id, bucket):
+        taker = bucket and with_policy(state, bucket).current_snapshots().node_id
+        if bucket is None or taker != node.id or not serves(state, node.id, bucket):
             return None
         return internal_grant(bucket, node.id, write=False)
     key = keys.find(state, access_key_id)

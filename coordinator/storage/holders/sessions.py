@@ -18,6 +18,7 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled
 from cloudless.coordinator.storage.core.object_store import horizon_of, inline_max_bytes
 from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.holders import rules
@@ -28,7 +29,6 @@ from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition, Unavailable
-from cloudless.resources.bucket.model import Bucket
 
 log = structlog.get_logger(__name__)
 
@@ -144,7 +144,7 @@ class StorageSessions(LeaderLoop):
     def _follow(self) -> None:
         state = self._store.snapshot.state
         before, self._limits = self._limits, (horizon_of(state), inline_max_bytes(state))
-        earlier, self._awaited = self._awaited, awaited(state.table(Bucket))
+        earlier, self._awaited = self._awaited, awaited(scheduled(state))
         if self._maps.follow(state) or before != self._limits or self._awaited - earlier:
             for session in self._sessions.values():
                 if session.started:

@@ -25,6 +25,7 @@ from cloudless.coordinator.storage.repair.fleet import Availability, Fleet, Memb
 from cloudless.coordinator.storage.repair.holder_calls import HolderCalls
 from cloudless.coordinator.storage.repair.records import BucketHealth, batch_of, health_of
 from cloudless.coordinator.storage.repair.state import RequestMaintenance
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.snapshots import sealed_repositories
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import FailedPrecondition, NotFound
@@ -91,6 +92,12 @@ class Repair:
         return pb.StartCollectionResponse(holders=await self._request(RequestMaintenance(sweep=True)))
 
     async def ResumeCollection(self, request: pb.ResumeCollectionRequest, context: Any) -> pb.ResumeCollectionResponse:
+        if request.delete_newer_snapshots and protection_of(self._backend.state).suspended is not None:
+            raise FailedPrecondition(
+                "the original of this restored fabric may still use those snapshots",
+                reason="OffsiteSuspended",
+                remedy="if it is gone, first run `cloudlessctl backup target --take-over`",
+            )
         store = self._backend.store
         await store.read_barrier()
         before = store.snapshot

@@ -19,6 +19,7 @@ from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.buckets import grants, sealing
 from cloudless.coordinator.storage.buckets.keys import bucket_not_found
+from cloudless.coordinator.storage.buckets.snapshot_policy import with_policy
 from cloudless.coordinator.storage.buckets.state import bucket_named
 from cloudless.coordinator.storage.objects.expiry_rules import clock_doubt
 from cloudless.coordinator.storage.snapshots import rules
@@ -41,11 +42,11 @@ class BucketSnapshots:
         def prepare(state: State) -> Command:
             if (bucket := state.table(Bucket).get((namespace, name))) is None:
                 raise bucket_not_found(namespace, name)
-            if bucket.spec.snapshots is None:
-                remedy = "set spec.snapshots; see `cloudlessctl bucket snapshot --help`"
+            if (bucket := with_policy(state, bucket)).spec.snapshots is None:
+                remedy = "run `cloudlessctl backup target --cover all`, or set spec.snapshots"
                 raise FailedPrecondition(f"bucket {name} has no destination", reason="NoDestination", remedy=remedy)
-            if why := grants.unserved(state, bucket):
-                raise FailedPrecondition(why, reason="NoGateway")
+            if why := grants.snapshot_obstacle(state, bucket):
+                raise FailedPrecondition(why, reason="NoGateway" if grants.unserved(state, bucket) else "BucketInUse")
             return rules.record(bucket, replace(bucket.current_snapshots(), requested=True))
 
         await self._backend.store.read_barrier()
@@ -59,6 +60,7 @@ class BucketSnapshots:
         await backend.store.read_barrier()
         state, index, now_ms = backend.state, backend.store.snapshot.index, backend.store.now_ms()
         bucket = bucket_named(state, request.bucket)
+        bucket = bucket and with_policy(state, bucket)
         if bucket is None or not rules.is_due(state, bucket, node_id, now_ms=now_ms):
             raise rules.not_assigned(request.bucket)
         namespace, policy = bucket.metadata.namespace, bucket.spec.snapshots
@@ -93,6 +95,7 @@ class BucketSnapshots:
         def prepare(state: State) -> Command:
             if (bucket := bucket_named(state, request.bucket)) is None:
                 raise rules.not_assigned(request.bucket)
+            bucket = with_policy(state, bucket)
             return rules.record(bucket, rules.reported(bucket, node_id, request, now_ms=backend.store.now_ms()))
 
         await backend.store.read_barrier()

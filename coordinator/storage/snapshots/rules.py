@@ -6,18 +6,22 @@ from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
 from cloudless.api.v1 import bucket_snapshot_pb2 as pb
-from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.storage.buckets.grants import serves
-from cloudless.coordinator.storage.core.object_store import restored_since
+from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled
+from cloudless.coordinator.storage.core.object_store import restored_since, usage_of
 from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.snapshots.state import RecordBucketSnapshots
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.errors import NotFound
 from cloudless.resources.bucket.model import Bucket
-from cloudless.resources.bucket.snapshots import BucketSnapshots, next_due_ms, snapshot_name
+from cloudless.resources.bucket.snapshots import (
+    RESTORING,
+    BucketSnapshots,
+    next_due_ms,
+    snapshot_name,
+)
 
 SILENCE_MS: Final = 300_000  # without a report, after which another node may take over
 _RETRY_MS, _RETRY_MS_MAX = 60_000, 6 * 3_600_000
@@ -28,28 +32,27 @@ _MESSAGE_MAX: Final = 1000
 
 
 @remembered
-def scheduled(buckets: Map[Key, Bucket]) -> list[Bucket]:
-    """The buckets that have a destination, those with the oldest snapshots first."""
-    found = (each for each in buckets.values() if each.spec.snapshots is not None)
-    return sorted(found, key=lambda each: (each.current_snapshots().taken_at_ms, each.metadata.name))
-
-
-@remembered
-def awaited(buckets: Map[Key, Bucket]) -> frozenset[str]:
-    """The buckets for whose snapshot a user may be waiting. Nodes learn of these at once, not with a heartbeat."""
-    lasts = ((each.metadata.name, each.current_snapshots()) for each in scheduled(buckets))
+def awaited(buckets: list[Bucket]) -> frozenset[str]:
+    """Those of `scheduled` for whose snapshot a user may be waiting. Nodes learn of them without a heartbeat."""
+    lasts = ((each.metadata.name, each.current_snapshots()) for each in buckets)
     return frozenset(name for name, last in lasts if not last.node_id and (last.requested or not last.started_at_ms))
 
 
 def due_on(state: State, node_id: str, *, now_ms: int) -> list[str]:
-    buckets = scheduled(state.table(Bucket))
-    return [each.metadata.name for each in buckets if is_due(state, each, node_id, now_ms=now_ms)][:_DUE_MAX]
+    return [each.metadata.name for each in scheduled(state) if is_due(state, each, node_id, now_ms=now_ms)][:_DUE_MAX]
+
+
+def has_outgrown(state: State, bucket: Bucket) -> bool:
+    """Whether its latest snapshot is empty although it has objects, as when it was taken right after its creation."""
+    last = bucket.current_snapshots()
+    return bool(last.latest and not last.objects and not last.failures and usage_of(state, bucket).objects)
 
 
 def is_due(state: State, bucket: Bucket, node_id: str, *, now_ms: int) -> bool:
     """Whether the node may begin a snapshot. It may replace its own, which it has lost in a restart."""
     policy, last = bucket.spec.snapshots, bucket.current_snapshots()
-    if policy is None or not serves(state, node_id, bucket):
+    # The snapshot of a half-restored bucket would pass for its newest state.
+    if policy is None or RESTORING in bucket.metadata.labels or not serves(state, node_id, bucket):
         return False
     if last.node_id == node_id or last.reported_at_ms > now_ms + _AHEAD_MS:
         return True
@@ -58,6 +61,8 @@ def is_due(state: State, bucket: Bucket, node_id: str, *, now_ms: int) -> bool:
         absent = runner is None or not runner.coordinator_id or not serves(state, last.node_id, bucket)
         return absent or now_ms >= last.reported_at_ms + SILENCE_MS
     if last.requested or not last.started_at_ms or (last.failures and bucket.updated_at_ms > last.reported_at_ms):
+        return True
+    if has_outgrown(state, bucket):
         return True
     due_ms = next_due_ms(policy, last.started_at_ms)
     if last.failures:

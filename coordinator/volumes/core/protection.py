@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.resources.snapshotschedule.model import EXEMPT
 from cloudless.resources.volume.model import NO_PROTECTION, PersistentVolume, is_external
 from cloudless.resources.volume.policy import SnapshotDestination
 
 SCHEMA: Final = 18
+COVER_SCHEMA: Final = 19
 OFFSITE_RECENT: Final = 6  # default snapshots that the off-site target keeps of the last hours
 KEEP_DAYS, KEEP_DAYS_MAX = 14, 180
 DISK_MARGIN_BYTES: Final = 2**30  # default copies give way when a disk can spare less
@@ -24,6 +26,23 @@ class OffsiteTarget:
     schedule: str = ""  # of the volumes that have none; empty: hourly
     keep_days: int = 0  # of which that schedule keeps the first snapshot; 0: KEEP_DAYS
     since_ms: int = 0  # when the destination or the password last changed
+    covers_all: Annotated[bool, Since(19)] = False  # also buckets, built and imported images, and the control plane
+
+
+@quick_frozen
+class SavedCopy:
+    """The copy of an image or of the control plane at the off-site target."""
+
+    kind: str = ""
+    name: str = ""
+    digest: str = ""
+    saved_at_ms: int = 0  # 0: it has none with this digest
+    failure: str = ""  # of the latest attempt
+
+    @property
+    def wanted(self) -> SavedCopy:
+        """The record without its results."""
+        return SavedCopy(self.kind, self.name, self.digest)
 
 
 @quick_frozen
@@ -53,6 +72,11 @@ class FabricProtection:
     offsite: OffsiteTarget | None = None
     earlier_passwords: tuple[str, ...] = ()  # the sealed credentials of earlier targets that have another password
     saved_apps: tuple[SavedApp, ...] = ()
+    saved_copies: Annotated[tuple[SavedCopy, ...], Since(19)] = ()
+    # The target from which the fabric was restored, and the time of the control plane's copy. None and 0 once a target
+    # is set or removed.
+    suspended: Annotated[OffsiteTarget | None, Since(19)] = None
+    restored_from_ms: Annotated[int, Since(19)] = 0
 
 
 PROTECTION: Final = Table(kind="fabric-protection", record=FabricProtection, field="fabric_protection", since=12)

@@ -9,8 +9,9 @@ from typing import Final
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
+from cloudless.coordinator.core.versions import level
 from cloudless.coordinator.volumes.core.inventory import grouped, mounting
-from cloudless.coordinator.volumes.core.protection import OFFSITE_RECENT, is_covered, offsite_for
+from cloudless.coordinator.volumes.core.protection import COVER_SCHEMA, OFFSITE_RECENT, is_covered, offsite_for
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
@@ -72,9 +73,9 @@ def is_default_local(state: State, volume: PersistentVolume) -> bool:
 
 
 def policy_of(state: State, volume: PersistentVolume) -> SnapshotPolicy:
-    """With a schedule and no destination, its snapshots go to the fabric's off-site target, if there is one."""
+    """Without a destination, its snapshots go to the fabric's off-site target, if there is one."""
     policy, target = _stated_policy(state, volume), offsite_for(state, volume)
-    if target is None or policy.destination is not None or not policy.schedule:
+    if target is None or policy.destination is not None or not (policy.schedule or level(state) >= COVER_SCHEMA):
         return policy
     return replace(policy, destination=target.destination)
 

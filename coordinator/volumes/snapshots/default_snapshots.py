@@ -10,7 +10,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.storage.core.storage_nodes import STARTING, holders
 from cloudless.coordinator.volumes.core.inventory import grouped, is_available
-from cloudless.coordinator.volumes.core.protection import KEEP_DAYS, offsite_for
+from cloudless.coordinator.volumes.core.protection import KEEP_DAYS, offsite_for, protection_of
 from cloudless.coordinator.volumes.core.restore_points import kept_of_day
 from cloudless.coordinator.volumes.core.schedules import is_default_local, policy_of
 from cloudless.coordinator.volumes.core.snapshots import is_restorable, latest_snapshot, snapshots_of
@@ -111,7 +111,7 @@ def daily(state: State, volume: PersistentVolume, ready: Sequence[VolumeSnapshot
 
 
 def kept_days(state: State, volume: PersistentVolume) -> int:
-    target = offsite_for(state, volume)
+    target = offsite_for(state, volume) or protection_of(state).suspended
     return (target.keep_days or KEEP_DAYS) if target else DEFAULT_DAYS
 
 

@@ -17,13 +17,13 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.storage.buckets import sealing
+from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled
 from cloudless.coordinator.storage.snapshots import rules
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.volumes.core.protection import SCHEMA
 from cloudless.coordinator.volumes.snapshots.passwords import RecordRepositoryPassword, is_news, is_watched
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
-from cloudless.resources.bucket.model import Bucket
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 
@@ -54,7 +54,7 @@ def changes(state: State, envelope: Envelope, seen: Seen, *, now_ms: int) -> Ite
         password = new_password(namespace, name, to) if to and is_watched(repository) else b""
         if password and is_news(repository, check := key_check(external_key(password, name))):
             yield RecordRepositoryPassword(namespace, name, check)
-    for bucket in rules.scheduled(state.table(Bucket)):
+    for bucket in scheduled(state):
         last, to = bucket.current_snapshots(), bucket.spec.snapshots.destination if bucket.spec.snapshots else None
         password = new_password(bucket.metadata.namespace, last.repository, to) if to and last.latest else b""
         if to and password and sealing.fingerprint(state, envelope, bucket, password) != last.fingerprint:

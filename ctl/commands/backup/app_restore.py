@@ -12,13 +12,12 @@ from cloudless.api.v1 import app_pb2, volume_pb2
 from cloudless.api.v1.app_backup_pb2 import AppBackup, AppBackupVolume
 from cloudless.backups.repository import app_copies, points
 from cloudless.backups.repository.catalog import Stored
-from cloudless.core.rules.image import BUILT_REGISTRY, qualified_name
+from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.syntax.labels import RESTORED_FROM
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.commands.backup import app_protection
+from cloudless.ctl.commands.backup import app_protection, image_restore
 from cloudless.ctl.commands.backup.volume_restore import IMPORT_PREFIX, VolumeRestore
-from cloudless.ctl.commands.image.transfer import lister
 from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.ctl.commands.volume.target import Target, planned_node
 from cloudless.ctl.output.formats import field_word
@@ -96,11 +95,12 @@ class AppRestore:
             self._restore_volume(volume, sources)
         for bucket in backup.buckets:
             self._restore_bucket(bucket)
+        absent = image_restore.restore(app, self.found, backup.local_images)
         answer = rpc.ApplyApp(app.client, request)
         for warning in answer.warnings:
             app.note(f"warning: {warning}")
         app_protection.note_lost_defaults(app, backup)
-        self._check_images(nodes)
+        self._check_images(absent)
         return answer.app
 
     def _is_restored(self, present: app_pb2.App) -> bool:
@@ -263,12 +263,7 @@ class AppRestore:
                 raise
             self.shortfalls.append(error)
 
-    def _check_images(self, nodes: Sequence[str]) -> None:
-        images = []
-        for node in nodes if self._backup.local_images else ():
-            with contextlib.suppress(CloudlessError):
-                images += lister(self.app, node)()
-        absent = absent_images(self._backup.local_images, images)
+    def _check_images(self, absent: Sequence[str]) -> None:
         built = [each for each in absent if each.startswith(f"{BUILT_REGISTRY}/")]
         if absent and not (built == absent and self._backup.spec.HasField("git")):  # the follower builds them again
             steps = ["run `cloudlessctl compose up -d` in the project's directory, which builds it again"] * bool(built)
@@ -284,18 +279,6 @@ class AppRestore:
 
     def _when(self, source: Stored) -> str:
         return instant_and_age(source.about.taken_at_ms, self.app.clock.now_ms())
-
-
-def absent_images(references: Sequence[str], images: Sequence[Any]) -> list[str]:
-    """The references that name none of these ImageInfo messages."""
-    known = {text for each in images for text in (_identity(each.reference), each.digest)}
-    return [each for each in references if _identity(each) not in known]
-
-
-def _identity(reference: str) -> str:
-    """Its digest, or else its full name and tag."""
-    name, _, digest = reference.partition("@")
-    return digest or f"{qualified_name(name)}:{name.rpartition('/')[2].partition(':')[2] or 'latest'}"
 
 
 def _dry(request: app_pb2.ApplyAppRequest) -> app_pb2.ApplyAppRequest:

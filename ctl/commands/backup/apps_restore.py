@@ -47,7 +47,9 @@ def note_left_out(app: App, found: Sequence[Stored], command: Callable[..., str]
             copy, namespace = app_copies.read(each.root()), each.about.namespace
             used.update(f"volume/{namespace}/{volume.metadata.name}" for volume in copy.volumes)
             used.update(f"bucket/{namespace}/{bucket}" for bucket in copy.buckets)
-    left = [each for each in latest if each.source and each.about.kind != "app" and each.source not in used]
+    left = [
+        each for each in latest if each.source and each.about.kind in ("volume", "bucket") and each.source not in used
+    ]
     histories = Counter(each.source for each in left)
     for each in sorted(left, key=lambda each: each.source):
         how = command(each.source if histories[each.source] == 1 else each.id, "-n", each.about.namespace)

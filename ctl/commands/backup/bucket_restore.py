@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Final
@@ -13,6 +13,7 @@ from urllib.parse import quote, urlencode
 
 from google.protobuf import json_format
 
+from cloudless import wording
 from cloudless.api.v1 import bucket_pb2
 from cloudless.api.v1.convert import from_proto
 from cloudless.backups.repository import object_list
@@ -28,9 +29,9 @@ from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, NotFou
 from cloudless.manifest.encode import encode
 from cloudless.resources.bucket.model import ENABLED, BucketSpec
 from cloudless.resources.bucket.public import is_open
+from cloudless.resources.bucket.snapshots import RESTORING as RESTORING
 from cloudless.wording import counted
 
-RESTORING: Final = "cloudless.dev/restoring"  # a label, whose value is the snapshot's id
 PART_BYTES: Final = 16 * 2**20
 _PARTS_MAX: Final = 10_000
 _NAMED_MAX: Final = 20
@@ -67,7 +68,7 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
     bucket.metadata.labels.pop(RESTORING, None)
     bucket.spec.versioning = saved.versioning or bucket.spec.versioning
     STUB.put_metadata(app, bucket, bucket.metadata)
-    if not bucket.spec.HasField("snapshots"):
+    if saved.HasField("snapshots") and not bucket.spec.HasField("snapshots"):
         app.note(f"note: bucket {name} has no snapshots of its own until you set its spec.snapshots")
     for line in omissions(saved, bucket):
         app.note(line)
@@ -84,6 +85,39 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
     return len(listed)
 
 
+def forget_lost_objects(app: App, name: str, *, taken_at_ms: int, gateway: str) -> None:
+    """Makes room for a snapshot in a bucket whose nodes are lost. A key stays only if it has changed since the snapshot
+    and is readable, as small objects are, which the control plane holds."""
+    with s3_client.connected(app, [s3_client.Location(name, "")], endpoint=gateway) as client:
+        histories = defaultdict[str, list[Any]](list)
+        for page in s3_client.pages(client, "list_object_versions", name, ""):
+            for each in (*page.get("Versions", ()), *page.get("DeleteMarkers", ())):
+                histories[each["Key"]].append(each)
+
+        def is_readable(version: Any) -> bool:
+            try:
+                with s3_client.translated(name):
+                    named = {"Bucket": name, "Key": version["Key"], "VersionId": version["VersionId"]}
+                    client.get_object(**named, Range="bytes=0-0")["Body"].read()
+            except CloudlessError:
+                return False
+            return True
+
+        doomed, lost = list[dict[str, str]](), []
+        for key, versions in histories.items():
+            if max(each["LastModified"].timestamp() for each in versions) >= taken_at_ms // 1000:
+                if all(is_readable(each) for each in versions if each.get("Size")):
+                    continue
+                lost.append(repr(key))
+            doomed += ({"Key": key, "VersionId": each["VersionId"]} for each in versions)
+        if lost:
+            app.note(f"warning: bucket {name} has lost what was written after its snapshot to {wording.listed(lost)}")
+        for start in range(0, len(doomed), 1000):
+            answer = client.delete_objects(Bucket=name, Delete={"Objects": doomed[start : start + 1000], "Quiet": True})
+            for error in answer.get("Errors", ()):
+                raise FailedPrecondition(f"cannot replace {error['Key']!r}: {error['Message']}", reason="BucketInUse")
+
+
 def omissions(saved: Any, bucket: bucket_pb2.Bucket) -> Iterator[str]:
     """Warnings about what the restored bucket lacks. The settings of an existing bucket are not overwritten: the saved
     ones could make it public, or expire its objects."""
@@ -93,7 +127,7 @@ def omissions(saved: Any, bucket: bucket_pb2.Bucket) -> Iterator[str]:
         yield f"warning: bucket {name} existed, and keeps its own settings. These saved ones were not restored:"
         yield from (f"  {key}: {json.dumps(value)}" for key, value in other.items())
         yield f"hint: add them to its spec with `cloudlessctl edit bucket {name} -n {namespace}`"
-    if is_open(saved.public_access):
+    if is_open(saved.public_access) and not bucket.HasField("permissions"):
         yield "warning: a snapshot has no bucket policy and no ACLs, so what they made public is private now"
         yield (
             f"hint: with a key from `cloudlessctl bucket credentials --all-buckets -n {namespace}`, run "

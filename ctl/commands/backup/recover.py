@@ -23,6 +23,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 if TYPE_CHECKING:
     from cloudless.backups.control_plane.recovery_key import RecoveryKey
     from cloudless.backups.control_plane.retrieval import Retrieval, Source, Verified
+    from cloudless.ctl.commands.backup.target_source import TargetSource
 
 _FILE: Final = options.PathType(dir_okay=False)
 _KEY_FILE_BYTES_MAX: Final = 4096
@@ -33,15 +34,17 @@ KeyFile = Annotated[
 Endpoint = Annotated[str, typer.Option("--endpoint", metavar="URL", help="The S3 endpoint of a bucket.")]
 CredentialsFile = Annotated[
     Path | None,
-    typer.Option(
-        "--credentials-file", metavar="FILE", click_type=_FILE, help="For a bucket: as backup.s3.credentials_file."
-    ),
+    typer.Option("--credentials-file", metavar="FILE", click_type=_FILE, help="For a bucket: its keys and PASSWORD."),
 ]
 CaFile = Annotated[
     Path | None, typer.Option("--ca-file", metavar="FILE", click_type=_FILE, help="The endpoint's CA certificate.")
 ]
 Force = Annotated[
     bool, typer.Option("--force", help="Recover although a coordinator still runs, or a newer copy may exist.")
+]
+BucketRegion = Annotated[str, typer.Option("--bucket-region", metavar="REGION", help="The bucket's region.")]
+TakeOver = Annotated[
+    bool, typer.Option("--take-over", help="The original fabric is gone: continue its off-site copies.  [default: ask]")
 ]
 
 
@@ -72,6 +75,9 @@ def recover(
     `cloudlessctl machine init HOST --recover SOURCE` also installs and starts that coordinator. With --check, nothing
     changes, so you can test the key on a running fabric.
 
+    The address of an off-site target needs only the PASSWORD in its file, and no --key-file. Once the coordinator runs
+    and a node has joined, `backup restore-data --all` brings the data back.
+
     A SOURCE can also be one file from `backup save-fabric` or `backup fetch-fabric`, which needs no key. In that case,
     stop the old coordinators permanently first, because nodes follow whichever coordinator they reach, and add the
     others again with new IDs. `deployments/install --role coordinator --name ID --restore FILE` also installs it.
@@ -98,6 +104,11 @@ def recover(
         return
     buckets = [each.removeprefix("s3://").partition("/") for each in sources if each.startswith("s3://")]
     addresses = check_sources(sources, endpoint=endpoint, credentials_file=credentials_file)
+    if at_target := target_of(app, sources, key_file, endpoint, credentials_file, region, ca_file):
+        from cloudless.ctl.commands.backup import target_source
+
+        target_source.restore(app, at_target, directory, force=force, format=format)
+        return
     with ExitStack() as stack:
         scratch = directory and stack.enter_context(recovered.staging(directory.absolute()))
         key = read_key(key_file)
@@ -152,6 +163,23 @@ def recover(
     if directory is not None:
         _warn(app, "later changes are lost: if you removed a node or revoked a user or token since, do so again")
         app.note(f"# the fabric continues when a coordinator starts with --data-dir {directory}")
+
+
+def target_of(
+    app: App,
+    sources: Sequence[str],
+    key_file: str,
+    endpoint: str,
+    credentials_file: Path | None,
+    region: str,
+    ca_file: Path | None,
+) -> TargetSource | None:
+    """The off-site target that the arguments name. None: they name recovery copies, which need the recovery key."""
+    if key_file or sources[1:] or credentials_file is None or not sources[0].startswith("s3://"):
+        return None
+    from cloudless.ctl.commands.backup import target_source
+
+    return target_source.find(app, sources[0], endpoint, credentials_file, region or "us-east-1", ca_file)
 
 
 def check_sources(sources: Sequence[str], *, endpoint: str, credentials_file: Path | None) -> list[str]:

@@ -70,6 +70,7 @@ def restore(
     cloudlessctl backup restore-data s3://backups --all --endpoint https://s3.example --credentials-file s3.env
     cloudlessctl backup restore-data s3://backups volume/pgdata --endpoint https://s3.example --credentials-file s3.env
     """
+    from cloudless.ctl.commands.backup import fabric_restore
     from cloudless.ctl.commands.backup.volume_restore import VolumeRestore
     from cloudless.ctl.commands.volume.partial import refuse_partial
     from cloudless.ctl.resources.volume.resource import VOLUME
@@ -80,6 +81,10 @@ def restore(
     if yes and keep_volumes:
         raise usage("--yes replaces the contents of volumes, and --keep-volumes keeps them", "give one of them")
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
+    if all_apps and not (until or app.explicit_namespace) and fabric_restore.is_due(app):
+        fabric_restore.FabricRestore(app, at, gateway, include_deleted, timeout_ms).run(wait=wait)
+        formats.print_result(app, format, {"items": []}, "the fabric's data is restored")
+        return
     with external.snapshots(app, at, include_deleted=include_deleted, until=until) as found:
         from cloudless.backups.repository import catalog
 
@@ -114,6 +119,8 @@ def restore(
                 "several snapshots, --keep-volumes and --start-empty are only for apps", "restore one at a time"
             )
         stored = external.chosen(app, found, names[0])
+        if stored.about.kind == "image":
+            raise usage("an image is restored with its app", "`backup restore-files` writes it as an OCI layout")
         if not (name := name or stored.about.source):
             raise usage(f"snapshot {stored.id} does not name its volume", "add --as NAME")
         if stored.about.namespace not in ("", app.namespace):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final, Literal, NamedTuple
 
 import typer
 
@@ -23,6 +23,14 @@ from cloudless.wording import counted
 _TEST_MS: Final = 300_000  # an endpoint that does not answer takes its time to fail
 _POLL_S: Final = 0.5
 _EXAMPLE: Final = "cloudlessctl backup target s3://BUCKET --endpoint URL --credentials-file s3.env"
+_COVER_ALL: Final = (
+    "To add buckets, built and imported images and the control plane: cloudlessctl backup target --cover all"
+)
+TAKE_OVER: Final = "if the original fabric is gone, run: cloudlessctl backup target --take-over"
+_CONTROL: Final = (
+    "warning: the target gets the control plane, with the fabric's CA, so the bucket and PASSWORD together give full "
+    "control of the fabric. Nodes never get the password; `--cover apps` leaves the control plane out"
+)
 _REGION, _SCHEDULE, _KEEP_DAYS = "us-east-1", "hourly", 14  # where the target states none
 
 
@@ -36,6 +44,8 @@ class _Flags(NamedTuple):
     ca_file: Path | None = None
     schedule: str = ""
     keep_days: int | None = None
+    cover: str | None = None
+    take_over: bool = False
 
 
 @command("target")
@@ -56,19 +66,26 @@ def target(
         int | None,
         typer.Option("--keep-days", metavar="N", min=0, help="Days of which it keeps a snapshot.  [default: 14]"),
     ] = None,
+    cover: Annotated[
+        Literal["all", "apps"] | None,
+        typer.Option("--cover", help="Copy everything, or only apps and volumes.  [default: all]"),
+    ] = None,
+    takes_over: Annotated[
+        bool, typer.Option("--take-over", help="After a restore: the original fabric is gone, so continue its copies.")
+    ] = False,
     remove: Annotated[bool, typer.Option("--remove", help="Make no further off-site copies.")] = False,
     wait: Annotated[bool, typer.Option("--wait", help="Wait until all that it covers has a copy there.")] = False,
     timeout: options.Timeout = "48h",
     format: options.DataOutput = "table",
 ) -> None:
-    """Copy every app and volume to an external S3 bucket, or show what is copied.
+    """Copy the whole fabric to an external S3 bucket, or show what is copied.
 
-    The command tests the bucket. From then on it gets the source and secrets of every app, and the snapshots of every
-    volume, also of later ones. All of it is encrypted with PASSWORD. Keep the file outside the fabric: with it,
-    `backup restore-data` brings the apps back on a new one.
+    The command tests the bucket. From then on it gets every app, volume and bucket, the built and imported images, and
+    the control plane with its users, policies and CA. All of it is encrypted with PASSWORD. Keep the file outside the
+    fabric: with it, `machine init --recover` or `start --recover` brings the fabric back on a new machine.
 
-    A volume keeps a destination of its own, and `protection: none` exempts it. Buckets and imported or built images are
-    not covered; the output lists them.
+    A volume or bucket keeps a destination of its own, and the label cloudless.dev/skip-snapshots=true exempts it. A
+    target of an earlier release covers only apps and volumes until you give --cover all.
 
     On a fabric that has a target, the command changes only what you name, and the defaults do not apply.
 
@@ -79,7 +96,7 @@ def target(
     cloudlessctl backup target --credentials-file new.env
     """
     timeout_ms = duration_ms(timeout, "--timeout")
-    given = _Flags(url, endpoint.rstrip("/"), credentials_file, region, ca_file, schedule, keep_days)
+    given = _Flags(url, endpoint.rstrip("/"), credentials_file, region, ca_file, schedule, keep_days, cover, takes_over)
     if remove and (given != _Flags() or wait):
         raise usage("--remove takes no other arguments")
     if remove:
@@ -98,7 +115,7 @@ def _set(app: App, given: _Flags) -> list[str]:
     from cloudless.backups.control_plane import remote
 
     status = rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest(omit_coverage=True))
-    before = status.target if status.HasField("target") else None
+    before = next((getattr(status, each) for each in ("target", "suspended") if status.HasField(each)), None)
     if before is None and not (given.url and given.endpoint and given.credentials_file):
         raise usage("a new target needs its URL, --endpoint and --credentials-file", f"write: {_EXAMPLE}")
     request = pb.PutOffsiteTargetRequest(target=before, keep_credentials=True)
@@ -109,6 +126,15 @@ def _set(app: App, given: _Flags) -> list[str]:
     if given.url:
         to.bucket, prefix = external.bucket_and_prefix(given.url)
         to.prefix = prefix.strip("/")
+    if status.HasField("suspended") and _settings(wanted)["address"] == _settings(status.suspended)["address"]:
+        if status.lost_nodes:
+            raise FailedPrecondition(
+                "the restore of this fabric is not finished", reason="RestoreUnfinished", remedy="run its command again"
+            )
+        if not given.take_over:
+            raise usage("this fabric was restored from that target, which its original may still use", TAKE_OVER)
+    if given.cover or before is None:
+        request.cover_all = given.cover != "apps"
     wanted.schedule = "" if given.schedule == _SCHEDULE else given.schedule or wanted.schedule
     wanted.keep_days = wanted.keep_days if given.keep_days is None else given.keep_days
     if given.credentials_file is not None:
@@ -123,11 +149,23 @@ def _set(app: App, given: _Flags) -> list[str]:
         app.note(f"warning: {warning}")
     keep = f". Keep {given.credentials_file} outside the fabric: no copy can be read without it"
     app.note(f"note: the bucket passed its test{keep if given.credentials_file else ''}")
+    after = rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest(omit_coverage=True)).target
+    if after.covers_all and (given.credentials_file or not (before and before.covers_all)):
+        app.note(_CONTROL)
+    if given.cover == "all" and not after.covers_all:
+        what = "the target is set, but covers only apps and volumes: a coordinator is of an earlier release"
+        raise FailedPrecondition(what, reason="UpgradeNeeded", remedy="run `cloudlessctl upgrade`, and then this again")
     if before is None:
         return []
-    old, new = _settings(before), _settings(wanted)
+    old, new = _settings(before), _settings(after)
     changes = [f"Changed the {name} from {old[name]} to {new[name]}." for name in new if old[name] != new[name]]
+    changes += ["Resumed the off-site copies."] * status.HasField("suspended")
     return [*changes, *(f"Changed {name}." for name in answer.changed_credentials)] or ["No setting has changed."]
+
+
+def take_over(app: App) -> None:
+    """Lets a restored fabric continue the copies of its original."""
+    _set(app, _Flags(take_over=True))
 
 
 def _settings(target: pb.OffsiteTarget) -> dict[str, str]:
@@ -137,6 +175,7 @@ def _settings(target: pb.OffsiteTarget) -> dict[str, str]:
         "region": to.region or _REGION,
         "schedule": target.schedule or _SCHEDULE,
         "retention": counted(target.keep_days or _KEEP_DAYS, "day"),
+        "coverage": "everything" if target.covers_all else "apps and volumes",
     }
 
 
@@ -169,18 +208,24 @@ def _copied(app: App, timeout_ms: int) -> pb.GetOffsiteStatusResponse:
 
 
 def _gap(gap: pb.OffsiteGap) -> str:
-    return f"{gap.kind} {'/'.join(filter(None, (gap.namespace, gap.name)))}: {gap.cause}"
+    return f"{gap.kind} {'/'.join(filter(None, (gap.namespace, gap.name)))}".strip() + f": {gap.cause}"
 
 
 def _lines(status: pb.GetOffsiteStatusResponse) -> list[str]:
+    if status.HasField("suspended"):
+        address = _settings(status.suspended)["address"]
+        return [f"The fabric was restored from {address}, and makes no off-site copies; {TAKE_OVER}"]
     if not status.HasField("target"):
         return [f"The fabric has no off-site target. To set one: {_EXAMPLE}"]
     to, apps = status.target.destination, counted(status.covered_apps, "app")
-    settings = _settings(status.target)
+    settings, volumes = _settings(status.target), counted(status.covered_volumes, "volume")
+    images = set(status.images) - {each.name for each in status.uncovered if each.kind == "image"}
+    more = f"{counted(status.covered_buckets, 'bucket')}, {counted(len(images), 'image')} and the control plane"
     lines = [
         f"The off-site target is s3://{to.bucket}/{to.prefix} at {to.endpoint}.",
         *(f"  {name + ':':<11}{settings[name]}" for name in ("region", "schedule", "retention")),
-        f"It covers {apps} and {counted(status.covered_volumes, 'volume')}, and later ones.",
+        f"It covers {apps} and {volumes}, and later ones.",
+        f"It also covers {more}." if status.target.covers_all else _COVER_ALL,
     ]
     for title, gaps in (("Not copied yet:", status.pending), ("Not covered:", status.uncovered)):
         lines += [title, *(f"  {_gap(each)}" for each in gaps)] if gaps else []

@@ -33,7 +33,8 @@ def snapshot(
     """Copy a bucket to its external destination now, ahead of its schedule.
 
     A snapshot has all objects and versions. It is encrypted, and uploads only what has changed. `backup list` and
-    `backup restore-data` need only the destination and its password. The bucket's spec names the destination:
+    `backup restore-data` need only the destination and its password. That is the off-site target, unless the bucket's
+    spec names another:
 
     \b
       snapshots:

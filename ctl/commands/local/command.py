@@ -19,11 +19,12 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import key as recovery_key
+from cloudless.ctl.commands.backup import recover
 from cloudless.ctl.commands.config import change_contexts
 from cloudless.ctl.commands.doctor.from_outside import OPEN, is_for_others, states
 from cloudless.ctl.commands.local import reach, replica_data
 from cloudless.ctl.commands.local.computer import ROLES, Computer, LocalInstallation, layout_of, leave_sudo
-from cloudless.ctl.commands.machine import checks, preflight, roles
+from cloudless.ctl.commands.machine import checks, preflight, published_ports, roles
 from cloudless.ctl.commands.machine.layout import SYSTEM, Layout
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.node.resource import exact_node
@@ -51,6 +52,7 @@ class _Wanted:
     http_port: int
     https_port: int
     skip_checks: bool
+    recovery: roles.Recovery | None = None
 
 
 @command("start")
@@ -78,6 +80,19 @@ def start(
     skip_checks: Annotated[
         bool, typer.Option("--skip-checks", help="Only warn of obstacles; try no container.")
     ] = False,
+    sources: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--recover", metavar="SOURCE", help="Restore a lost fabric, as `machine init` does; implies --root."
+        ),
+    ] = (),
+    key_file: recover.KeyFile = "",
+    endpoint: recover.Endpoint = "",
+    credentials_file: recover.CredentialsFile = None,
+    bucket_region: recover.BucketRegion = "",
+    ca_file: recover.CaFile = None,
+    force: recover.Force = False,
+    takes_over: recover.TakeOver = False,
     release: Annotated[Path | None, options.directory("--release", "Release to install; see `make release`.")] = None,
     format: options.DataOutput = "table",
 ) -> None:
@@ -92,14 +107,28 @@ def start(
     \b
     cloudlessctl start
     cloudlessctl start --root --dedicated
+    cloudlessctl start --recover s3://backups --endpoint https://s3.example --credentials-file s3.env
     """
     has_root = leave_sudo(app)
-    layout = layout_of(wants_root=root or has_root)
+    recovery = roles.Recovery.of(
+        app,
+        sources,
+        key_file=key_file,
+        endpoint=endpoint,
+        credentials_file=credentials_file,
+        region=bucket_region,
+        ca_file=ca_file,
+        force=force,
+        takes_over=takes_over,
+    )
+    layout = layout_of(wants_root=root or has_root or recovery is not None)
     if (http_port or https_port) and (layout.for_user or not ingress or http_port == https_port):
         raise usage("--http-port and --https-port take two different ports of an ingress, which needs --root")
     computer = Computer(layout, has_root=has_root)
     target = LocalInstallation(app, computer, given=release)
-    wanted = _Wanted(roles.node_name(target, name), dedicated, advertise, ingress, http_port, https_port, skip_checks)
+    wanted = _Wanted(
+        roles.node_name(target, name), dedicated, advertise, ingress, http_port, https_port, skip_checks, recovery
+    )
     if dedicated and layout.for_user:
         app.note("warning: without root the node keeps no secrets, so after a reboot its apps wait for a coordinator")
     machine = target.machine
@@ -109,7 +138,7 @@ def start(
             f"hint: to stop serving sites, run: cloudlessctl label node {machine.node} {INGRESS_LABEL}-"
         )
     moved_to = computer.attempt('cat "$1/moved" || :', machine.coordinator_directory)[1]
-    if moved_to or machine.joining or (machine.node and not machine.coordinator_roots):
+    if not recovery and (moved_to or machine.joining or (machine.node and not machine.coordinator_roots)):
         _start_member(app, computer, target, wanted, moved_to=moved_to, restart=release is not None, format=format)
         return
 
@@ -117,6 +146,8 @@ def start(
     changes_settings = bool(plan.coordinator.write_script() or plan.agent.write_script())
     _start_coordinator(app, computer, target, plan, wanted, restart=release is not None)
     _start_node(app, computer, target, wanted, restart=release is not None or changes_settings)
+    if recovery:
+        recovery.restore_data(app, takes_over=takes_over)
     result = {"context": app.context.name, "node": wanted.name} | _report(app, computer, target, plan, wanted.name)
     running = f"the fabric is running, with this computer as node/{wanted.name}"
     if (unseen := recovery_key.unseen_key_id(app)) is None:
@@ -124,7 +155,7 @@ def start(
     else:
         recovery_key.print_and_register(app, format, result, running, replaces=unseen)
     if not layout.for_user:
-        checks.after(app, wanted.name, needs_ingress=ingress and not machine.node, lenient=skip_checks)
+        checks.after(app, wanted.name, needs_ingress=ingress and not (machine.node or recovery), lenient=skip_checks)
     elif _has_containers(app, wanted.name):  # the installer has said what a node without root cannot do
         checks.after(app, wanted.name, needs_ingress=False, lenient=skip_checks, with_warnings=False)
     app.note(_NEXT_STEPS)
@@ -140,7 +171,10 @@ def _planned(app: App, target: LocalInstallation, wanted: _Wanted) -> preflight.
     plan = preflight.Plan.of(machine, now_s=app.clock.now_ms() / 1000)
     if not machine.coordinator_roots:
         plan.add_coordinator(
-            shared=preflight.ranges_for(machine), console=True, is_first=True, console_host="127.0.0.1"
+            shared={} if wanted.recovery else preflight.ranges_for(machine),
+            console=True,
+            is_first=True,
+            console_host="127.0.0.1",
         )
     plan.add_node()
     if not machine.layout.for_user:
@@ -157,7 +191,7 @@ def _start_coordinator(
     before = app.contexts.current
     # systemd also calls a coordinator active that is still starting, or that fails again and again.
     serves = (
-        not (restart or wanted.advertise)
+        not (restart or wanted.advertise or wanted.recovery)
         and computer.is_running("coordinator")
         and _use_stored_context(app, target, plan)
     )
@@ -165,7 +199,10 @@ def _start_coordinator(
         target.prepare()
     checks.write_settings(computer, plan)
     if not serves:
-        target.install("coordinator", *roles.advertising(target, wanted.advertise))
+        if wanted.recovery:
+            wanted.recovery.install(target, advertise=wanted.advertise)
+        else:
+            target.install("coordinator", *roles.advertising(target, wanted.advertise))
         if not _use_stored_context(app, target, plan):
             roles.import_context(app, target, issued_by="start", done="the coordinator is running")
     if before not in ("", app.context.name):
@@ -196,11 +233,16 @@ def _use_stored_context(app: App, target: LocalInstallation, plan: preflight.Pla
 
 
 def _start_node(app: App, computer: Computer, target: LocalInstallation, wanted: _Wanted, *, restart: bool) -> None:
+    keeps_closed = bool(wanted.recovery) and published_ports.were_closed(app, computer, wanted.name)
+    if wanted.recovery:
+        wanted.recovery.remove_lost_nodes(app)
     roles.check_node(app, target, wanted.name)
     if not target.machine.node:
         target.prepare()
         serves = [] if computer.layout.for_user else [GATEWAY_LABEL, *([INGRESS_LABEL] if wanted.ingress else [])]
-        labels = [f"{label}=true" for label in serves]
+        labels: Sequence[str] = [f"{label}=true" for label in serves]
+        if wanted.recovery:  # the fabric has apps already
+            labels = published_ports.labels_for(app, wanted.name, labels, is_public=True, keeps_closed=keeps_closed)
         target.offer_to_fabric()
         roles.add_node(app, target, roles.NodeOptions(wanted.name, "", "", labels, wanted.dedicated))
         return

@@ -27,7 +27,13 @@ script=$2/service
 systemctl $3 is-active -q "cloudless-$1" && systemctl $3 is-enabled -q "cloudless-$1"
 """
 # `start` says these things itself, or has already done what they ask for.
-_UNSHOWN: Final = ("To connect to it", "Its recovery key", "The coordinator is running.", "The agent is running,")
+_UNSHOWN: Final = (
+    "To connect to it",
+    "Its recovery key",
+    "The coordinator is running.",
+    "The agent is running,",
+    "# start a coordinator",
+)
 
 
 def leave_sudo(app: App) -> bool:

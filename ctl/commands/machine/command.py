@@ -110,9 +110,10 @@ def init(
     key_file: recover.KeyFile = "",
     endpoint: recover.Endpoint = "",
     credentials_file: recover.CredentialsFile = None,
-    bucket_region: Annotated[str, typer.Option("--bucket-region", metavar="REGION", help="The bucket's region.")] = "",
+    bucket_region: recover.BucketRegion = "",
     ca_file: recover.CaFile = None,
     force: recover.Force = False,
+    takes_over: recover.TakeOver = False,
     release: _Release = None,
     downgrade: _Downgrade = False,
     replace_key: _ReplaceKey = False,
@@ -123,7 +124,7 @@ def init(
     The machine needs 64-bit Linux with systemd, and a login as root or with sudo. Your own `ssh` and its configuration
     make the connection. Others must reach its ports 80, 443, 8442, 8443 and 8443/udp; the console has 8441, and buckets
     have 8447. With --recover, it continues a fabric that has lost its coordinators; it may be one of that fabric's
-    nodes.
+    nodes. From the address of an off-site target, it restores the whole fabric with its data.
 
     The command first checks ports, firewall, networks, clock and disk, and changes nothing if one of them is in the
     way. It ends by running a container, and calling that through the ingress from this computer.
@@ -136,19 +137,20 @@ def init(
     cloudlessctl machine init me@vps.example.org --dedicated
     cloudlessctl machine init pi@192.168.1.10 --release ./cloudless-release --context home
     cloudlessctl machine init me@new.example.org --recover 192.168.1.20
+    cloudlessctl machine init me@vps --recover s3://backups --endpoint https://s3.example --credentials-file s3.env
     """
     pairs(labels, "--label")
-    recovery = None
-    if sources:
-        recover.check_sources(sources, endpoint=endpoint, credentials_file=credentials_file)
-        given = {"--endpoint": endpoint, "--region": bucket_region}
-        flags = [f"{flag}={value}" for flag, value in given.items() if value] + ["--force"] * force
-        files = {
-            flag: file for flag, file in (("--credentials-file", credentials_file), ("--ca-file", ca_file)) if file
-        }
-        recovery = roles.Recovery(recover.read_key(key_file), [*sources, *flags], files)
-    elif key_file or endpoint or credentials_file or bucket_region or ca_file or force:
-        raise usage("the options for a recovery need --recover SOURCE")
+    recovery = roles.Recovery.of(
+        app,
+        sources,
+        key_file=key_file,
+        endpoint=endpoint,
+        credentials_file=credentials_file,
+        region=bucket_region,
+        ca_file=ca_file,
+        force=force,
+        takes_over=takes_over,
+    )
     if (http_port or https_port) and (not ingress or http_port == https_port):
         raise usage("--http-port and --https-port take two different ports of an ingress", "omit one of the options")
     with _opened(app, host, release, downgrade=downgrade, replace_key=replace_key) as target:
@@ -179,6 +181,8 @@ def init(
         joins_late = not (is_new or found.node)  # the fabric may have apps already
         keeps_closed = joins_late and published_ports.were_closed(app, target.remote, name)
         target.offer_to_fabric()  # before a refusal, because a failover may need a part of a release
+        if recovery:
+            recovery.remove_lost_nodes(app)
         roles.check_node(app, target, name)
         if joins_late:
             is_public = roles.is_off_lan(target)
@@ -200,6 +204,8 @@ def init(
             for finding in (*shared_settings.findings(app, [status]), *lost_releases.findings(app, nodes)):
                 app.note(f"warning: {finding.text}\nhint: {finding.remedy}")
         checks.after(app, name, needs_ingress=ingress and recovery is None, lenient=skip_checks)
+    if recovery:
+        recovery.restore_data(app, takes_over=takes_over)
     result, ready = {"context": context, "node": name}, f"node/{name} is ready"
     if (unseen := recovery_key.unseen_key_id(app)) is None:
         formats.print_result(app, format, result, ready)

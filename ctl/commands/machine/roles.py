@@ -16,11 +16,13 @@ from cloudless import contexts
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.backups.control_plane.recovery_key import RecoveryKey
+from cloudless.backups.control_plane.remote import Destination
 from cloudless.core.rules.validation import validate_name
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands import token
+from cloudless.ctl.commands.backup import recover
 from cloudless.ctl.commands.config import change_contexts
 from cloudless.ctl.commands.machine import ports
 from cloudless.ctl.commands.machine.installation import Installation
@@ -31,7 +33,7 @@ from cloudless.ctl.resources.node.wait import node_ready
 from cloudless.ctl.resources.resource import Query
 from cloudless.ctl.terminal import questions
 from cloudless.discovery.choice import is_on_lan
-from cloudless.errors import AlreadyExists, CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound
+from cloudless.errors import AlreadyExists, CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unavailable
 from cloudless.identity.channel import LINEARIZABLE
 from cloudless.resources.ingress.model import INGRESS_LABEL
 
@@ -56,9 +58,65 @@ class NodeOptions:
 class Recovery:
     """For `backup restore-fabric` on the machine. `files` are local, by their flag."""
 
-    key: RecoveryKey
+    key: RecoveryKey | None  # None: the source is an off-site target
     arguments: Sequence[str]
     files: Mapping[str, Path]
+    target: Destination | None = None
+
+    @classmethod
+    def of(
+        cls,
+        app: App,
+        sources: Sequence[str],
+        *,
+        key_file: str,
+        endpoint: str,
+        credentials_file: Path | None,
+        region: str,
+        ca_file: Path | None,
+        force: bool,
+        takes_over: bool,
+    ) -> Recovery | None:
+        """Checks the source, and asks for the recovery key if that needs one. None without a source."""
+        if not sources:
+            if key_file or endpoint or credentials_file or region or ca_file or force or takes_over:
+                raise usage("the options for a recovery need --recover SOURCE")
+            return None
+        recover.check_sources(sources, endpoint=endpoint, credentials_file=credentials_file)
+        given = {"--endpoint": endpoint, "--region": region}
+        flags = [f"{flag}={value}" for flag, value in given.items() if value] + ["--force"] * force
+        files = {
+            flag: file for flag, file in (("--credentials-file", credentials_file), ("--ca-file", ca_file)) if file
+        }
+        try:
+            if found := recover.target_of(app, sources, key_file, endpoint, credentials_file, region, ca_file):
+                return cls(None, [*sources, *flags], files, found.at)
+        except Unavailable as error:  # a recovery copy needs to be reachable only from the machine
+            app.note(f"warning: {error.message}; without the bucket, only the recovery key can help")
+        return cls(recover.read_key(key_file), [*sources, *flags, "--key-file", "-"], files)
+
+    def install(self, target: Installation, *, advertise: Sequence[str]) -> None:
+        arguments = ["--recover", *self.arguments]
+        for flag, file in self.files.items():
+            sent = f"{target.remote.directory}/recovery{flag}"
+            if target.remote.directory:  # else the machine is this computer
+                target.remote.run('umask 077; cat >"$1"', sent, stdin=file.read_text(errors="replace"))
+            arguments += [flag, sent if target.remote.directory else str(file.absolute())]
+        target.install(
+            "coordinator", *advertising(target, advertise), *arguments, stdin=f"{self.key.text}\n" if self.key else ""
+        )
+
+    def remove_lost_nodes(self, app: App) -> None:
+        if self.target is not None:
+            from cloudless.ctl.commands.backup import fabric_restore
+
+            fabric_restore.remove_lost_nodes(app)
+
+    def restore_data(self, app: App, *, takes_over: bool) -> None:
+        if self.target is not None:
+            from cloudless.ctl.commands.backup import fabric_restore
+
+            fabric_restore.FabricRestore(app, self.target).run(takes_over=takes_over)
 
 
 def members(app: App) -> list[Any]:
@@ -80,12 +138,7 @@ def start_fabric(app: App, target: Installation, *, advertise: Sequence[str], re
     if recovery is None:
         target.install("coordinator", *advertising(target, advertise))
     else:
-        arguments = ["--recover", *recovery.arguments, "--key-file", "-"]
-        for flag, file in recovery.files.items():
-            sent = f"{target.remote.directory}/recovery{flag}"
-            target.remote.run('umask 077; cat >"$1"', sent, stdin=file.read_text(errors="replace"))
-            arguments += [flag, sent]
-        target.install("coordinator", *advertising(target, advertise), *arguments, stdin=f"{recovery.key.text}\n")
+        recovery.install(target, advertise=advertise)
     done = "the coordinator is installed" if recovery is None else "the fabric is recovered"
     return import_context(app, target, issued_by="machine init", done=done)
 

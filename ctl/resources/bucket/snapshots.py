@@ -46,12 +46,13 @@ def describe_snapshots(bucket: bucket_pb2.Bucket, now_ms: int) -> Iterator[str]:
     from cloudless.resources.volume.policy import KEEP
 
     policy, last = bucket.spec.snapshots, bucket.snapshots
-    if not bucket.spec.HasField("snapshots"):
+    if not (has_own := bucket.spec.HasField("snapshots")) and not last.location:
         yield pair("Snapshots", "none; see `cloudlessctl bucket snapshot --help`")
         return
     kept_for = f", for at most {format_age(policy.keep_for_ms)}" if policy.keep_for_ms else ""
     schedule = f"{policy.schedule or SCHEDULE} ({policy.time_zone or 'UTC'})"
-    yield pair("Snapshots", f"{schedule} to {last.location}; keeps {policy.keep or KEEP}{kept_for}")
+    kept = f"keeps {policy.keep or KEEP}{kept_for}" if has_own else "follows `cloudlessctl backup target`"
+    yield pair("Snapshots", f"{schedule} to {last.location}; {kept}")
     latest = f"latest: {last.latest}, {age(last.taken_at_ms, now_ms)} ago, {last.objects} objects; {last.kept} kept"
     yield pair("", latest if last.latest else "no snapshot is complete yet")
     failed = f"failed {age(last.reported_at_ms, now_ms)} ago: " if last.failures and not last.node_id else ""

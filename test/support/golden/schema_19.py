@@ -29,6 +29,7 @@ from cloudless.resources.app.model import AppRevision
 from cloudless.resources.app.updates import AppUpdate, AppUpdateState
 from cloudless.resources.ingress.model import IngressSpec
 from cloudless.resources.volume.model import VolumeSpec
+from cloudless.testing.golden import offsite_cover
 from cloudless.testing.golden.workflow_formats import BATCH_WITH_VIEW
 
 
@@ -86,3 +87,4 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     routed = AppUpdateState((AppUpdate(1, watched_routes=("web",)),))
     yield admin, AdvanceAppUpdate("shop", "site", 10**6, routed)
     yield admin, AdvanceAppUpdate("shop", "site", 10**6, AppUpdateState((AppUpdate(2, restores="5f" * 6),)))
+    yield from offsite_cover.commands()

@@ -47,6 +47,7 @@ def test_tags_are_permanent():
         "set_acme_agreement": 193, "begin_volume_scrub": 229, "fail_volume_scrub": 230,
         "record_read_back": 227, "set_repository_keepers": 228,
         "set_offsite_target": 61, "record_saved_apps": 62, "record_repository_password": 63,
+        "record_saved_copies": 111, "suspend_offsite_target": 112,
         "amend_generation": 220, "stop_workloads": 250, "start_workloads": 251, "change_sleep": 233,
         "request_app_sync": 246, "record_app_git": 247, "advance_app_update": 245,
         "advance_preparation": 253, "judge_app_revision": 254, "record_import": 237, "record_platforms": 221,

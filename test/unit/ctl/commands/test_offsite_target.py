@@ -9,11 +9,11 @@ from cloudless.api.v1 import session_pb2
 from cloudless.backups.repository import app_copies
 from cloudless.backups.repository.about import About, external_key
 from cloudless.backups.repository.repository import Repository
-from cloudless.coordinator.apps.offsite import saving
+from cloudless.coordinator.apps.offsite import copying, saving
 from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
 from cloudless.core.model import Role
 from cloudless.core.spec import Metadata
-from cloudless.ctl.commands.backup import app_restore
+from cloudless.ctl.commands.backup import image_restore
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fakes import s3
@@ -43,6 +43,7 @@ def bucket():
 @pytest.fixture
 def backup(ctl, bucket, tmp_path, monkeypatch):
     monkeypatch.setattr(saving, "PERIOD_S", 0.02)
+    monkeypatch.setattr(copying, "PERIOD_S", 0.02)
     monkeypatch.setattr("cloudless.ctl.commands.backup.target._POLL_S", 0.02)
     with s3.served(bucket) as location:
 
@@ -113,7 +114,7 @@ def test_a_repeated_command_changes_only_what_it_names(ctl, backup, tmp_path):
 
 
 def test_only_an_admin_sets_it_and_no_user_can_read_or_borrow_its_keys(ctl, control, backup, bucket, apply, tmp_path):
-    assert backup("target").code == 0
+    assert backup("target", "--cover", "apps").code == 0
     assert not bucket.stored
     status = ctl("backup", "target", "-o", "json").out
     assert not any(text in status for text in (PASSWORD, s3.SECRET_KEY))
@@ -187,7 +188,7 @@ def test_a_clone_without_a_node_keeps_its_source_when_its_app_adopts_it(ctl, con
 
 def test_a_lost_copy_of_an_app_is_written_again(control, backup, bucket, apply):
     apply("app", "apply", "shop")
-    backup("target", "--wait")
+    backup("target", "--wait", "--cover", "apps")
     (name,) = bucket.stored
     bucket.stored[name] = bytes(len(bucket.stored[name]))
     assert backup("target", "--wait").code == 0
@@ -218,6 +219,8 @@ def test_a_restore_of_all_apps_names_the_volumes_that_it_leaves(ctl, backup, buc
 @pytest.mark.parametrize(("stored", "is_missing"), [("web:demo", False), ("web:other", True)])
 def test_a_restore_misses_only_an_image_that_no_node_has(stored, is_missing):
     images = [session_pb2.ImageInfo(reference=f"cloudless.local/{stored}", digest="sha256:ab")]
-    assert app_restore.absent_images(["cloudless.local/web:demo"], images) == ["cloudless.local/web:demo"] * is_missing
+    assert (
+        image_restore.absent_images(["cloudless.local/web:demo"], images) == ["cloudless.local/web:demo"] * is_missing
+    )
     images = [session_pb2.ImageInfo(reference="docker.io/library/web:latest", digest="sha256:ab")]
-    assert app_restore.absent_images(["web", "db@sha256:ab", "web@sha256:cd"], images) == ["web@sha256:cd"]
+    assert image_restore.absent_images(["web", "db@sha256:ab", "web@sha256:cd"], images) == ["web@sha256:cd"]

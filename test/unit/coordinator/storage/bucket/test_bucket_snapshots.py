@@ -4,13 +4,17 @@ import pytest
 
 from cloudless.api.v1 import bucket_snapshot_pb2 as pb
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
+from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
 from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.metrics import bucket_snapshots as metrics
 from cloudless.coordinator.storage.buckets import grants
+from cloudless.coordinator.storage.buckets.snapshot_policy import with_policy
 from cloudless.coordinator.storage.buckets.state import bucket_named
 from cloudless.coordinator.storage.core.object_store import RESTORE_GAP
 from cloudless.coordinator.storage.holders.state import ReportStorageNode
 from cloudless.coordinator.storage.snapshots import rules
+from cloudless.coordinator.volumes.core.protection import OffsiteTarget, protection_of
+from cloudless.coordinator.volumes.core.suspension import SuspendOffsiteTarget
 from cloudless.core.replacing import replace
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import CloudlessError, NotFound
@@ -45,7 +49,7 @@ class Story:
 
     @property
     def bucket(self):
-        return bucket_named(self.fabric.state, "photos")
+        return with_policy(self.fabric.state, bucket_named(self.fabric.state, "photos"))
 
     @property
     def last(self):
@@ -168,3 +172,25 @@ def test_a_policy_needs_a_valid_destination_and_schedule():
         "spec.snapshots.schedule",
         "spec.snapshots.destination.secret",
     ]
+
+
+def test_a_bucket_without_a_destination_follows_a_target_that_covers_all(story):
+    story.configure(None)
+    story.apply(SetOffsiteTarget(OffsiteTarget(TO)))
+    assert story.due() == ""
+    story.apply(SetOffsiteTarget(OffsiteTarget(TO, keep_days=90, covers_all=True)))
+    assert (story.due(), story.bucket.spec.snapshots.keep) == ("ab", 90)
+    story.begin()
+    assert (story.access("a"), story.access("b") != "photos") == ("photos", True)
+    assert story.report("STORED", "DONE", objects=3).latest
+    assert story.due() == ""
+    story.apply(SetOffsiteTarget(OffsiteTarget(replace(TO, secret="another password"), covers_all=True)))
+    assert (story.due(), story.last.latest) == ("ab", "")
+
+
+def test_a_fabric_that_came_from_its_target_copies_nothing_unasked(story):
+    story.apply(SetOffsiteTarget(OffsiteTarget(TO, covers_all=True)))
+    assert story.due() == "ab"
+    story.apply(SuspendOffsiteTarget(5))
+    record = protection_of(story.fabric.state)
+    assert (record.offsite, record.suspended.destination, story.due()) == (None, TO, "")

@@ -7,11 +7,13 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.secrets import destinations, proposals
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.offsite import coverage
-from cloudless.coordinator.apps.offsite.api import setting
+from cloudless.coordinator.apps.offsite.api import setting, shortening
 from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget, stored_credentials
-from cloudless.coordinator.core.commands import AnnounceCoordinator
+from cloudless.coordinator.core.commands import AnnounceCoordinator, PutWorkload
 from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.coordinator.fsm.apply.imports import RecordImport
 from cloudless.coordinator.volumes.core.protection import KEEP_DAYS, OFFSITE_RECENT, OffsiteTarget, protection_of
+from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.snapshots import password_loop
 from cloudless.coordinator.volumes.snapshots.api import VolumeSnapshots
@@ -21,10 +23,10 @@ from cloudless.core.spec import Metadata
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.problems.model import Facts
 from cloudless.problems.rules import offsite
-from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.model import PersistentVolume, VolumeDirectory, VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, SnapshotPolicy
 from cloudless.resources.volumesnapshot.model import VolumeRepository
-from cloudless.testing.fakes.volume_fabric import GIB
+from cloudless.testing.fakes.volume_fabric import GIB, using
 
 ENVELOPE = Envelope(lambda purpose: bytes(32))
 TARGET = SnapshotDestination("https://s3.example.com", "", "fabric")
@@ -78,6 +80,7 @@ def test_it_covers_present_and_later_volumes_at_once_unless_they_have_a_destinat
     assert [(each.name, each.cause[:19]) for each in report.uncovered] == [
         ("cache", "it has opted out"),
         ("own", "its snapshots go to"),
+        ("", "the target covers o"),
         ("db", "it is in no app, so"),
     ]
 
@@ -89,6 +92,27 @@ def test_it_keeps_the_latest_snapshots_and_one_of_each_day(fabric, asked, kept):
     days = [each.status.started_at_ms // DAY_MS for each in fabric.snapshots().values()]
     assert len(set(days)) == kept
     assert kept < len(days) <= kept + OFFSITE_RECENT
+    before = fabric.state
+    set_target(fabric, schedule="0 */6 * * *", keep_days=5)
+    assert f"{len(days) - len(fabric.snapshots())} snapshots of default/data now" in shortening(before, fabric.state)
+
+
+def test_the_manual_snapshots_of_a_directory_go_to_the_target(fabric):
+    set_target(fabric)
+    directory = PersistentVolume(Metadata("media", "default"), VolumeSpec(node="a", directory=VolumeDirectory("/srv")))
+    policy = policy_of(fabric.state, directory)
+    assert (policy.schedule, policy.destination) == ("", protection_of(fabric.state).offsite.destination)
+
+
+def test_an_imported_image_is_copied_under_its_tag_and_under_its_digest(fabric):
+    digest = "sha256:" + "ab" * 32
+    fabric.do(RecordImport("docker.io/library/db:1", "amd64", digest, configs={"sha256:cd": "amd64"}))
+    for name, image in (("pinned", f"db@{digest}"), ("public", "db:2")):
+        fabric.do(PutWorkload(Metadata(name, "default"), using(image=image, replicas=0)))
+    assert [(each.name, each.digest) for each in coverage.used_images(fabric.state)] == [
+        ("db:1", digest),
+        (f"db@{digest}", digest),
+    ]
 
 
 def test_after_a_new_password_the_fabric_reads_the_earlier_snapshots_with_the_new_keys_and_names_them(fabric):

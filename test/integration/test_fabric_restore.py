@@ -1,0 +1,192 @@
+"""A fabric's only machine is destroyed, and one command on a new one brings all of it back from SeaweedFS.
+
+Both machines boot systemd. The release is signed and installed as any other, but its programs are this checkout's.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import random
+import ssl
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import parse_qsl, urlsplit
+
+import httpx
+import pytest
+
+from cloudless.core.rules.image import BUILT_REGISTRY
+from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures import booted
+from cloudless.testing.fixtures.seaweedfs import ExternalS3, external_s3
+from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.images.postgres_image import DATA, build_postgres_image
+from cloudless.testing.missing import missing
+from cloudless.testing.releases import new_key, release_of_checkout
+from cloudless.testing.waiting import until
+
+pytestmark = [pytest.mark.containerd, pytest.mark.timeout(900)]
+
+ROOT = Path(__file__).resolve().parents[2]
+PASSWORD = "a password of a person"
+PHOTO = random.Random(1).randbytes(300_000)  # too large for the control plane to hold
+SERVE = """mkdir -p /tmp/www/cgi-bin; cd /tmp/www
+printf '#!/bin/sh\\necho Content-Type: text/plain; echo; psql -h db -U postgres -Atc "table orders"' >cgi-bin/rows
+chmod +x cgi-bin/rows; exec busybox httpd -f -p 8080"""
+PREPARE = """
+rm -rf /etc/systemd/system/*.wants /etc/resolv.conf; echo 'nameserver 127.0.0.1' >/etc/resolv.conf
+hostname home; echo home >/etc/hostname; echo '127.0.1.1 home' >>/etc/hosts
+mkdir -p /etc/systemd/system/cloudless-.service.d  # the checkout may be in a home directory
+printf '[Service]\\nProtectHome=no\\n' >/etc/systemd/system/cloudless-.service.d/checkout.conf
+"""
+
+
+def cookie_of(response: httpx.Response) -> str:
+    return response.headers["set-cookie"].partition(";")[0]
+
+
+class Home:
+    """A machine with the host name `home`, which has the test's files in /srv/files."""
+
+    def __init__(self, machine: booted.Machine, address: str) -> None:
+        self.machine, self.address = machine, address
+
+    def ctl(self, line: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
+        script = f"cd /srv/files; {Path(sys.executable).with_name('cloudlessctl')} {line}"
+        return self.machine.run("sh", "-c", script, check=check, timeout_s=400)
+
+    def request(self, ca: str, host: str, path: str, body: object = None, **headers: str) -> httpx.Response:
+        """Through the ingress, once that answers."""
+
+        def answered() -> httpx.Response | None:
+            with httpx.Client(verify=ssl.create_default_context(cadata=ca), trust_env=False, timeout=60) as client:
+                got = client.request(
+                    "POST" if body else "GET",
+                    f"https://{self.address}{path}",
+                    json=body,
+                    headers={"Host": host, **headers},
+                    extensions={"sni_hostname": host},
+                )
+            return got if got.status_code < 500 else None
+
+        return until(answered, what=f"an answer of {host}", timeout_s=90, retry=(httpx.TransportError,))
+
+    def visit(self, ca: str, user: str) -> httpx.Response:
+        """Logs in at the console as a browser does, and returns the site's rows or the refusal."""
+        started = self.request(ca, "shop.test", "/cgi-bin/rows", Accept="text/html")
+        assert started.is_redirect, started.text
+        login = self.request(ca, "console.test", "/console/login", {"name": user, "password": PASSWORD})
+        asked = {"siteRequest": dict(parse_qsl(urlsplit(started.headers["location"]).fragment))["request"]}
+        session = {"X-Cloudless-CSRF": login.raise_for_status().json()["csrfToken"], "Cookie": cookie_of(login)}
+        answer = self.request(ca, "console.test", "/v1/profile:authorizeSite", asked, **session)
+        if answer.is_success:
+            back = answer.json()["redirectUrl"].removeprefix("https://shop.test")
+            answer = self.request(ca, "shop.test", back, Cookie=cookie_of(started))
+        if answer.is_redirect:
+            answer = self.request(ca, "shop.test", "/cgi-bin/rows", Cookie=cookie_of(answer))
+        return answer
+
+
+@contextlib.contextmanager
+def new_machine(net: Underlay, name: str, directory: Path) -> Iterator[Home]:
+    subprocess.run([*net.enter(name), "ip", "route", "add", "default", "dev", "eth0"], check=True)
+    (directory / name).mkdir()
+    with (disk := directory / f"{name}.img").open("wb") as file:
+        file.truncate(16 * 2**30)
+    subprocess.run(["mkfs.ext4", "-q", "-E", "lazy_journal_init=1", disk], check=True)
+    folders = {"/srv/files": directory / "files", str(ROOT): ROOT}
+    with booted.booted(directory / name, folders, disk=disk, network=net.enter(name), prepare=PREPARE) as machine:
+        machine.environment |= {"PYTHONPATH": str(ROOT), "CLOUDLESS_CONFIG": "/var/tmp/config.yaml"}
+        machine.run("systemctl", "start", "containerd")
+        try:
+            yield Home(machine, net.address(name))
+        finally:
+            (directory / f"{name}.journal").write_text(machine.run("journalctl", check=False).stdout)
+            disk.unlink()
+
+
+def deploy(home: Home, files: Path) -> None:
+    """The image of `web` is referenced as `compose up` references one that it has built."""
+    home.ctl("image import db.tar")
+    home.ctl("image import web.tar")
+    images = json.loads(home.ctl("image list -o json").stdout)["items"]
+    digest = next(each["digest"] for each in images if "shop-web" in each["reference"])
+    db = {"image": "test.local/postgres:15", "environment": ["POSTGRES_PASSWORD=x"], "volumes": [f"data:{DATA}"]}
+    web = {"image": f"{BUILT_REGISTRY}/shop-web@{digest}", "command": ["sh", "-c", SERVE], "expose": [8080]}
+    web |= {"environment": ["PGPASSWORD=x"], "volumes": ["cache:/cache"]}
+    volumes = {"data": {}, "cache": {"x-cloudless": {"protection": "none"}}}
+    (files / "compose.yaml").write_text(
+        json.dumps({"name": "shop", "services": {"db": db, "web": web}, "volumes": volumes})
+    )
+    home.ctl("compose up -d --wait")
+    insert = "create table orders as select 41 union select 42 order by 1"
+    until(
+        lambda: not home.ctl(f'compose exec -T web psql -h db -U postgres -c "{insert}"', check=False).returncode,
+        what="PostgreSQL",
+        timeout_s=90,
+    )
+    home.ctl("bucket create photos")
+    home.ctl("bucket cp photo s3://photos/first")
+    home.ctl("user publish-console console.test")
+
+
+def stored(s3: ExternalS3) -> dict[str, str]:
+    return {each["Key"]: each["ETag"] for each in s3.client.list_objects_v2(Bucket="backups")["Contents"]}
+
+
+def test_one_command_restores_a_destroyed_fabric(tmp_path: Path) -> None:
+    require_containerd()
+    if why := booted.missing():
+        missing(why)
+    (files := tmp_path / "files").mkdir()
+    units = {f"units/{each.name}": each.read_bytes() for each in (ROOT / "deployments/systemd").iterdir()}
+    release_of_checkout(files / "release", new_key(tmp_path), files=units)
+    build_postgres_image(files / "db.tar", "test.local/postgres:15")
+    build_postgres_image(files / "web.tar", f"{BUILT_REGISTRY}/shop-web:1", variant="web")
+    (files / "photo").write_bytes(PHOTO)
+    with Underlay(("old", "new")) as net, external_s3(tmp_path / "s3", address=net.gateway) as s3:
+        s3.create_bucket("backups")
+        (files / "s3.env").write_text(s3.credentials_file.read_text())
+        target = f"s3://backups/home --endpoint {s3.endpoint} --credentials-file s3.env"
+        with new_machine(net, "old", tmp_path) as home:
+            home.ctl("start --release release --skip-checks")
+            ca = (home.machine.root / "var/lib/private/cloudless/coordinator/ca/root.pem").read_text()
+            deploy(home, files)
+            for user in ("ann", "bob"):
+                invitation = dict(parse_qsl(urlsplit(home.ctl(f"user invite {user}").stdout.strip()).fragment))[
+                    "invitation"
+                ]
+                accepted = {"invitation": invitation, "password": PASSWORD}
+                home.request(ca, "console.test", "/console/login", accepted).raise_for_status()
+            home.ctl("domain add shop shop.test --service web --port 8080 --user ann --no-wait")
+            said = home.ctl(f"backup target {target} --wait --timeout 5m").stdout
+            assert "1 bucket, 2 images and the control plane" in said
+            home.ctl("bucket cp photo s3://photos/lost")
+            home.ctl("bucket cp compose.yaml s3://photos/small")
+            home.ctl("backup target --keep-days 90 --wait --timeout 5m")
+        before = stored(s3)
+
+        with new_machine(net, "new", tmp_path) as home:
+            command = f"start --recover {target} --release release --skip-checks"
+            said = home.ctl(command).stderr
+            assert "has lost what was written after its snapshot to 'lost'" in said
+            assert home.visit(ca, "ann").text.split() == ["41", "42"]
+            assert home.visit(ca, "bob").status_code == 403
+            home.ctl("bucket cp s3://photos/ restored --recursive")
+            assert {each.name for each in (files / "restored").iterdir()} == {"first", "small"}
+            assert (files / "restored/first").read_bytes() == PHOTO
+            assert "OffsiteSuspended" in home.ctl("get problems -o json", check=False).stdout
+            assert "--take-over" in home.ctl("storage resume --delete-newer-snapshots", check=False).stderr
+            assert stored(s3) == before, "the original may be alive, so its bucket stays as it is"
+
+            home.ctl('compose exec -T db psql -U postgres -c "insert into orders values (43)"')
+            home.ctl(f"{command} --take-over")
+            assert home.visit(ca, "ann").text.split() == ["41", "42", "43"]
+            assert "90 days" in home.ctl("backup target --wait --timeout 5m").stdout
+            assert before.items() < stored(s3).items()
+            home.ctl(f"backup verify {target}")
+            report = json.loads(home.ctl("backup status -o json").stdout)["data"]
+            assert [each["name"] for each in report if each["protection"] != "External"] == ["shop-cache"]
