@@ -163,7 +163,7 @@ def test_a_fix_is_accepted_at_once_and_a_rollback_skips_the_failure(home: Home) 
 def test_a_one_off_with_a_new_image_waits_for_a_snapshot(home: Home) -> None:
     home.up("once", image := home.push("once", "1"))
     (file := home.root / "compose.yaml").write_text(file.read_text().replace(image, home.push("once", "2", "exit 0")))
-    home.ctl("compose", "-f", str(file), "run", "--rm", "-T", "web")
+    home.ctl("compose", "-f", str(file), "run", "--rm", "-T", "web", "/bin/busybox", "true")
     assert "once-data.before-" in home.ctl("volume", "snapshots").stdout
 
 
