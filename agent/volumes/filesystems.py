@@ -36,10 +36,12 @@ _FORMAT: Final[dict[str, tuple[str, ...]]] = {
     XFS: ("mkfs.xfs", "-q", "-f", "-K", "-s", f"size={_BLOCK}", *_CLONES),
     EXT4: ("mkfs.ext4", "-q", "-F", "-j", "-m", "0", "-b", _BLOCK, "-i", "8192", "-E", "nodiscard,lazy_itable_init=0"),
 }
-# A reverse map would reserve 2 % of the pool, and speculative preallocation as much as a growing file has.
+# A reverse map would reserve 2 % of the pool.
 _FORMAT[POOL] = (*_FORMAT[XFS], "-l", f"size={POOL_LOG_BYTES}", "-m", "rmapbt=0")
 _XFS_GROUP_BYTES_MAX: Final = 2**40 - loop.BLOCK_BYTES
-_OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro", POOL: b"allocsize=64k,nouuid"}
+# Speculative preallocation reserves as much as a growing file has, for as long as it is open. A database then lacks the
+# space for its clones.
+_OPTIONS: Final = {XFS: b"allocsize=64k", EXT4: b"errors=remount-ro", POOL: b"allocsize=64k,nouuid"}
 _MS_NOSUID, _MS_NODEV, _MS_BIND = 2, 4, 4096
 _FSCK_CORRECTED: Final = (0, 1, 2)
 _TIMEOUT_S: Final = 1800  # enough for a full check of a large volume on a memory card

@@ -332,3 +332,11 @@ def test_both_sides_give_way_unless_somebody_waits(table: Pair, monkeypatch: pyt
     overwrite(table.source / "table", 0, b"a row")
     table.round(**task)
     assert len(resting) == (0 if task else 2)
+
+
+def test_a_growing_file_leaves_the_free_space_to_clones(store: VolumeStore) -> None:
+    data = new_volume(store, "source", 512 * MIB)
+    with (data / "table").open("ab", buffering=0) as file:
+        for _ in range(40):
+            file.write(bytes(MIB))
+        assert os.fstat(file.fileno()).st_blocks * 512 < 41 * MIB
