@@ -31,6 +31,7 @@ DIRECT = {
         "access/secrets/key_controller.py": 2,
         "access/secrets/token_api.py": 1,
         "apps/git/api.py": 1,
+        "apps/offsite/copying.py": 1,
         "apps/offsite/read_back.py": 1,
         "apps/offsite/saving.py": 1,
         "backup/fence.py": 1,
