@@ -132,6 +132,20 @@ def test_a_failover_to_a_standby_that_got_the_damage_keeps_the_good_snapshot(mod
     assert set(model.good_copies()[name]) & set(model.snapshots())
 
 
+def test_that_failover_also_keeps_the_older_snapshots_because_the_newest_may_be_lost(model):
+    fabric, spec = model.fabric, model.volume.spec
+    fabric.advance(DAY_MS)
+    newest = fabric.snapshots()[model.snapshots()[-1]].status
+    del fabric.buckets[newest.repository].stored[Reference(newest.id, newest.root).object_name]
+    fabric.declare(NAME, replace(spec, standby=None))
+    name = damage(model)
+    fabric.declare(NAME, spec)
+    fabric.set_state("a", NodeState.LOST)
+    fabric.ask(TransferKind.FAILOVER, NAME, now=True)
+    fabric.advance(4 * DAY_MS)
+    assert model.good_copies()[name]
+
+
 def test_a_volume_with_unsent_changes_leaves_a_full_disk(model, monkeypatch):
     monkeypatch.setattr("cloudless.agent.snapshots.staging.MEMORY_BYTES_MAX", 1)  # as if the changes were large
     commands.write(model)

@@ -9,6 +9,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.core.versions import level
 from cloudless.coordinator.volumes.core import standbys, table
 from cloudless.coordinator.volumes.core.inventory import is_available, volumes_on
 from cloudless.coordinator.volumes.core.scrubs import is_scrubbable, running_scrub, scrub_task, takes_scrubs
@@ -254,11 +255,14 @@ def keep_good_snapshots(t: Transition, volume: PersistentVolume, source: str) ->
         return
     kept = [each for each in own_snapshots(t.state, volume) if each.metadata.name in damage.snapshots]
     first = max((at for at, each in enumerate(kept) if each.status.finished_at_ms <= damage.found_at_ms), default=0)
-    for each in kept[first:]:
+    # The older ones stay too, because the bucket may have lost that one unnoticed.
+    for each in kept[0 if level(t.state) >= MEND_SCHEMA else first :]:
         labels = {key: value for key, value in each.metadata.labels.items() if key != TAKEN_BY}
         status = replace(each.status, trigger=SnapshotTrigger.MANUAL)
         t.put(SNAPSHOTS, replace(each, metadata=replace(each.metadata, labels=labels), status=status))
     where = f"snapshot {kept[first].metadata.name} is kept until you delete it" if kept else "no snapshot is older"
+    if first and level(t.state) >= MEND_SCHEMA:
+        where = f"snapshot {kept[first].metadata.name} and {first} before it are kept until you delete them"
     table.emit(
         t,
         volume,

@@ -42,9 +42,10 @@ function Title({ of }: { of: Named }) {
 function Copies({ data: { copies, warning, nextStep } }: { data: Data }) {
   return (
     <>
-      {copies.map(({ kind, place, currentAtMs }) => (
+      {copies.map(({ kind, place, currentAtMs, unreachableSinceMs }) => (
         <div key={`${kind} ${place} ${currentAtMs}`}>
           {capitalize(kind)}: {place}, <Time ms={currentAtMs} />
+          {Number(unreachableSinceMs) > 0 && <strong> (unreachable)</strong>}
         </div>
       ))}
       {warning && <div>{capitalize(warning)}</div>}
@@ -54,6 +55,15 @@ function Copies({ data: { copies, warning, nextStep } }: { data: Data }) {
         </div>
       )}
       {!copies.length && !warning && !nextStep && NONE}
+    </>
+  );
+}
+
+function Checked({ data: { checkedAtMs, checkedPercent } }: { data: Data }) {
+  const isPartial = Number(checkedAtMs) > 0 && checkedPercent < 100;
+  return (
+    <>
+      <Time ms={checkedAtMs} /> {isPartial && (checkedPercent ? `(${checkedPercent} %)` : "(sample)")}
     </>
   );
 }
@@ -78,7 +88,7 @@ const DATA: Column<Data>[] = [
     hide: "tablet",
   },
   { header: "Schedule", value: (data) => data.schedule || NONE, width: 100, hide: "tablet" },
-  { header: "Checked", cell: (data) => <Time ms={data.checkedAtMs} />, width: 100, hide: "tablet" },
+  { header: "Checked", cell: (data) => <Checked data={data} />, width: 140, hide: "tablet" },
   { header: "Copies", cell: (data) => <Copies data={data} />, wrap: true, hide: "phone" },
 ];
 

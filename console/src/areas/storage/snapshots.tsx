@@ -35,6 +35,9 @@ export function progressOf(progress: Schema<"TaskProgress"> | undefined): string
 const TONES: Record<string, Tone> = { Pending: "warn", Capturing: "info", Ready: "ok", Failed: "danger" };
 
 function snapshotStatus({ status, deleting }: Snapshot): Status {
+  if (!deleting && status?.reason === "DataLost") {
+    return ["danger", status.message.startsWith("lost:") ? "Lost" : "Damaged"];
+  }
   const phase = deleting ? "Deleting" : enumLabel(status?.phase, "SNAPSHOT_PHASE_");
   return [TONES[phase] ?? "neutral", phase];
 }

@@ -34,8 +34,8 @@ from cloudless.errors import CloudlessError, Corrupt
 from cloudless.problems.model import Facts
 from cloudless.resources.app.model import App, AppMember, AppRevision
 from cloudless.resources.app.restore_point import OFFSITE, RestorePoint
-from cloudless.resources.volume.model import VolumeSource, VolumeSpec
-from cloudless.resources.volume.policy import SnapshotDestination, location_of
+from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.policy import SnapshotDestination, VolumeSource, location_of
 from cloudless.s3.endpoint import S3Location
 from cloudless.testing.changes.disks.fabric import VOLUME_BYTES, DiskFabric, disk_fabric
 from cloudless.testing.changes.disks.model import NAME, Breach, Model
