@@ -277,7 +277,9 @@ def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
     with shop.new_fabric(nodes, tag="cldisb") as fabric:
         prepare(operator, fabric, nodes[0])
         (snapshot,) = (
-            each["metadata"]["name"] for each in fabric.get("volumesnapshots") if each["spec"]["volume"] == "shop-data"
+            each["metadata"]["name"]
+            for each in fabric.get("volumesnapshots")
+            if each["spec"]["volume"] == "shop-data" and "://" in each["status"]["location"]
         )
         operator.words["SNAPSHOT"] = snapshot
         assert snapshot in operator.follow(fabric, FILE_BACK)

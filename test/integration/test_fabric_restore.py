@@ -42,6 +42,11 @@ hostname home; echo home >/etc/hostname; echo '127.0.1.1 home' >>/etc/hosts
 mkdir -p /etc/systemd/system/cloudless-.service.d  # the checkout may be in a home directory
 printf '[Service]\\nProtectHome=no\\n' >/etc/systemd/system/cloudless-.service.d/checkout.conf
 """
+SSHD = f"""
+mount -t tmpfs -o mode=700 none /root; mkdir -p /run/sshd /root/.ssh; cd /root/.ssh; id sshd || useradd --system sshd
+ssh-keygen -q -t ed25519 -N '' -f id_ed25519; cp id_ed25519.pub authorized_keys; echo 'StrictHostKeyChecking no' >config
+systemd-run {ROOT}/build/sshd/usr/sbin/sshd -D -f /dev/null -h /root/.ssh/id_ed25519
+"""
 
 
 def cookie_of(response: httpx.Response) -> str:
@@ -137,7 +142,9 @@ def stored(s3: ExternalS3) -> dict[str, str]:
     return {each["Key"]: each["ETag"] for each in s3.client.list_objects_v2(Bucket="backups")["Contents"]}
 
 
-def test_one_command_restores_a_destroyed_fabric(tmp_path: Path) -> None:
+@pytest.fixture
+def world(tmp_path: Path) -> Iterator[tuple[Underlay, ExternalS3, str]]:
+    """The machines' network, the S3 server, and the arguments that name the target."""
     require_containerd()
     if why := booted.missing():
         missing(why)
@@ -151,42 +158,81 @@ def test_one_command_restores_a_destroyed_fabric(tmp_path: Path) -> None:
         s3.create_bucket("backups")
         (files / "s3.env").write_text(s3.credentials_file.read_text())
         target = f"s3://backups/home --endpoint {s3.endpoint} --credentials-file s3.env"
-        with new_machine(net, "old", tmp_path) as home:
-            home.ctl("start --release release --skip-checks")
-            ca = (home.machine.root / "var/lib/private/cloudless/coordinator/ca/root.pem").read_text()
-            deploy(home, files)
-            for user in ("ann", "bob"):
-                invitation = dict(parse_qsl(urlsplit(home.ctl(f"user invite {user}").stdout.strip()).fragment))[
-                    "invitation"
-                ]
-                accepted = {"invitation": invitation, "password": PASSWORD}
-                home.request(ca, "console.test", "/console/login", accepted).raise_for_status()
-            home.ctl("domain add shop shop.test --service web --port 8080 --user ann --no-wait")
-            said = home.ctl(f"backup target {target} --wait --timeout 5m").stdout
-            assert "1 bucket, 2 images and the control plane" in said
-            home.ctl("bucket cp photo s3://photos/lost")
-            home.ctl("bucket cp compose.yaml s3://photos/small")
-            home.ctl("backup target --keep-days 90 --wait --timeout 5m")
-        before = stored(s3)
+        yield net, s3, target
 
-        with new_machine(net, "new", tmp_path) as home:
-            command = f"start --recover {target} --release release --skip-checks"
-            said = home.ctl(command).stderr
-            assert "has lost what was written after its snapshot to 'lost'" in said
-            assert home.visit(ca, "ann").text.split() == ["41", "42"]
-            assert home.visit(ca, "bob").status_code == 403
-            home.ctl("bucket cp s3://photos/ restored --recursive")
-            assert {each.name for each in (files / "restored").iterdir()} == {"first", "small"}
-            assert (files / "restored/first").read_bytes() == PHOTO
-            assert "OffsiteSuspended" in home.ctl("get problems -o json", check=False).stdout
-            assert "--take-over" in home.ctl("storage resume --delete-newer-snapshots", check=False).stderr
-            assert stored(s3) == before, "the original may be alive, so its bucket stays as it is"
 
-            home.ctl('compose exec -T db psql -U postgres -c "insert into orders values (43)"')
-            home.ctl(f"{command} --take-over")
-            assert home.visit(ca, "ann").text.split() == ["41", "42", "43"]
-            assert "90 days" in home.ctl("backup target --wait --timeout 5m").stdout
-            assert before.items() < stored(s3).items()
-            home.ctl(f"backup verify {target}")
-            report = json.loads(home.ctl("backup status -o json").stdout)["data"]
-            assert [each["name"] for each in report if each["protection"] != "External"] == ["shop-cache"]
+def test_one_command_restores_a_destroyed_fabric(world: tuple[Underlay, ExternalS3, str], tmp_path: Path) -> None:
+    (net, s3, target), files = world, tmp_path / "files"
+    with new_machine(net, "old", tmp_path) as home:
+        home.ctl("start --release release --skip-checks")
+        ca = (home.machine.root / "var/lib/private/cloudless/coordinator/ca/root.pem").read_text()
+        deploy(home, files)
+        for user in ("ann", "bob"):
+            invitation = dict(parse_qsl(urlsplit(home.ctl(f"user invite {user}").stdout.strip()).fragment))[
+                "invitation"
+            ]
+            accepted = {"invitation": invitation, "password": PASSWORD}
+            home.request(ca, "console.test", "/console/login", accepted).raise_for_status()
+        home.ctl("domain add shop shop.test --service web --port 8080 --user ann --no-wait")
+        said = home.ctl(f"backup target {target} --wait --timeout 5m").stdout
+        assert "1 bucket, 2 images and the control plane" in said
+        home.ctl("bucket cp photo s3://photos/lost")
+        home.ctl("bucket cp compose.yaml s3://photos/small")
+        home.ctl("backup target --keep-days 90 --wait --timeout 5m")
+    before = stored(s3)
+
+    with new_machine(net, "new", tmp_path) as home:
+        command = f"start --recover {target} --release release --skip-checks"
+        said = home.ctl(command).stderr
+        assert "has lost what was written after its snapshot to 'lost'" in said
+        assert home.visit(ca, "ann").text.split() == ["41", "42"]
+        assert home.visit(ca, "bob").status_code == 403
+        home.ctl("bucket cp s3://photos/ restored --recursive")
+        assert {each.name for each in (files / "restored").iterdir()} == {"first", "small"}
+        assert (files / "restored/first").read_bytes() == PHOTO
+        assert "OffsiteSuspended" in home.ctl("get problems -o json", check=False).stdout
+        assert "--take-over" in home.ctl("storage resume --delete-newer-snapshots", check=False).stderr
+        assert stored(s3) == before, "the original may be alive, so its bucket stays as it is"
+
+        home.ctl('compose exec -T db psql -U postgres -c "insert into orders values (43)"')
+        home.ctl(f"{command} --take-over")
+        assert home.visit(ca, "ann").text.split() == ["41", "42", "43"]
+        assert "90 days" in home.ctl("backup target --wait --timeout 5m").stdout
+        assert before.items() < stored(s3).items()
+        home.ctl(f"backup verify {target}")
+        report = json.loads(home.ctl("backup status -o json").stdout)["data"]
+        assert [each["name"] for each in report if each["protection"] != "External"] == ["shop-cache"]
+
+
+@pytest.mark.soak
+def test_over_ssh_it_spares_a_running_original_and_continues_after_interruptions(
+    world: tuple[Underlay, ExternalS3, str], tmp_path: Path
+) -> None:
+    net, _, target = world
+    command = f"machine init root@{net.address('new')} --recover {target} --release release --skip-checks --take-over"
+    count = "compose exec -T db psql -U postgres -Atc 'select count(*) from orders'"
+    with new_machine(net, "new", tmp_path) as home:
+        home.machine.run("sh", "-ec", SSHD)
+        with new_machine(net, "old", tmp_path) as old:
+            old.ctl("start --release release --skip-checks")
+            deploy(old, tmp_path / "files")
+            old.ctl(f"backup target {target} --wait --timeout 5m")
+            assert "still running" in home.ctl(command, check=False).stderr
+            assert "of the original fabric still answers" in home.ctl(f"{command} --force", check=False).stderr
+            assert old.ctl(count).stdout == "2\n"
+        for step in ("bucket", "volume/default/shop-data"):
+            seen = f"until grep -q 'restoring {step}' {Path(step).name}.log; do kill -0 $! || exit; sleep 0.1; done"
+            home.ctl(f"{command} >{Path(step).name}.log 2>&1 & {seen}; sleep 1; kill -9 $!")
+        home.ctl(command)
+        assert home.ctl(count).stdout == "2\n"
+
+        home.ctl("backup target --wait --timeout 5m")
+        home.ctl("app delete shop --volumes")
+
+        def is_pruned() -> bool:
+            home.ctl("image prune --node home --unused-for 0s")
+            return "shop-web" not in home.ctl("image list").stdout and "shop" not in home.ctl("get volumes").stdout
+
+        until(is_pruned, what="the removal of the app's images", timeout_s=90)
+        assert "restoring image" in home.ctl(f"backup restore-data {target} app/shop").stderr
+        assert home.ctl(count).stdout == "2\n"

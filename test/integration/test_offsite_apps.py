@@ -71,7 +71,9 @@ def test_all_apps_return_on_a_new_fabric_with_one_command(
         fabric.ctl("-n", "family", "bucket", "snapshot", "photos")
         assert "It covers 2 apps and" in fabric.ctl("backup", "target", "--wait", *TIMEOUT).stdout
         (name,) = (
-            each["metadata"]["name"] for each in fabric.get("volumesnapshots") if each["spec"]["volume"] == "shop-data"
+            each["metadata"]["name"]
+            for each in fabric.get("volumesnapshots")
+            if each["spec"]["volume"] == "shop-data" and "://" in each["status"]["location"]
         )
         assert "rows" in fabric.ctl("volume", "files", name).stdout
 

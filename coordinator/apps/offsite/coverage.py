@@ -169,7 +169,9 @@ def _pending_volume(state: State, volume: PersistentVolume, target: OffsiteTarge
     flaw, unread = (flaw_of(state, newest), repository_of(state, newest).unread) if newest else ("", None)
     if newest and not flaw and not unread:
         return None
-    if failed := bool(there) and there[-1].status.phase is SnapshotPhase.FAILED:
+    # A failure from before the target was set, as of a node that a restored fabric has lost, says nothing about it.
+    is_recent = bool(there) and there[-1].status.finished_at_ms >= target.since_ms
+    if failed := is_recent and there[-1].status.phase is SnapshotPhase.FAILED:
         cause = there[-1].status.message
     elif unread:
         since = f"{datetime.fromtimestamp(unread.since_ms // 1000, UTC):%Y-%m-%d %H:%M} UTC"
