@@ -37,7 +37,8 @@ LEDGER: Final = "copied.json"
 # Special keys in the ledger, beside the workloads' names. NEWEST: the last copy by any workload. WITHHELD: the last
 # version that was not copied, which the user may copy by hand. LEFT: the files that have left the source, and stay.
 # A file that returns to the source and is withheld remains in LEFT, because an older clone may have brought it.
-NEWEST, WITHHELD, LEFT = "", ":withheld", ":left"
+# REMOVED: the files that a mirror has deleted, and that a replica of an earlier spec may copy again.
+NEWEST, WITHHELD, LEFT, REMOVED = "", ":withheld", ":left", ":removed"
 _SAFELY: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 # SQLite and DuckDB keep committed rows in such a file while the database itself is unchanged.
 _JOURNALS: Final = ("-wal", "-journal", ".wal")
@@ -106,6 +107,8 @@ def copy_changed(
     digests = {name: upload_digest(path.read_bytes(), path.stat().st_mode) for name, path in files.items()}
     kept = []
     with editing(data) as (root, ledger):
+        if known.is_whole:
+            _remove_again(root, ledger, workload, carried=digests)
         for name in sorted(_leaving(ledger, digests, workload, known)):
             is_gone = stored(root, name) is None
             if name in known.deleted and (is_gone or (may_delete(root, ledger, name) and move(None, "", root, name))):
@@ -138,6 +141,28 @@ def copy_changed(
                 newest[name] = digest
                 withheld.pop(name, None)
     return kept
+
+
+def finish_removals(data: Path, *, workload: str) -> None:
+    """Does for a workload that carries no files what `copy_changed` does first. Blocks. Raises OSError."""
+    with editing(data) as (root, ledger):
+        _remove_again(root, ledger, workload, carried=())
+
+
+def _remove_again(root: int, ledger: Ledger, workload: str, *, carried: Collection[str]) -> None:
+    """Deletes what a mirror has deleted, and an earlier spec of the workload has copied since. That copy is not
+    prevented, because the earlier spec may need the file, and goes on running if the deployment fails."""
+    for name, digest in sorted(ledger.get(REMOVED, {}).items()):
+        if name in carried:
+            continue
+        if ledger[WITHHELD].get(name) == digest:
+            del ledger[WITHHELD][name]
+        is_back = ledger.get(workload, {}).get(name) == digest and digest in (stored(root, name) or ())
+        if is_back and may_delete(root, ledger, name) and move(None, "", root, name):
+            forget(ledger, name)
+            ledger[REMOVED][name] = digest  # another replica may still have the earlier spec
+            for parent in (str(each) for each in Path(name).parents[:-1] if str(each) not in ledger[NEWEST]):
+                move(None, "", root, parent, is_directory=True)
 
 
 def _leaving(ledger: Ledger, digests: Mapping[str, str], workload: str, known: Source) -> set[str]:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.volumes import copy_from, imports
-from cloudless.agent.volumes.copy_from import LEFT, NEWEST, WITHHELD, Ledger, Verdict
+from cloudless.agent.volumes.copy_from import LEFT, NEWEST, REMOVED, WITHHELD, Ledger, Verdict
 from cloudless.archive.digests import DELETED, DIRECTORY, FORGOTTEN, TOP
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import opened
@@ -22,11 +22,15 @@ from cloudless.host.files import opened
 _STAGING: Final = "mirror"
 _LEDGER_BYTES_MAX: Final = 48 * 2**20  # it must fit the root of a snapshot
 _READ_BYTES: Final = 2**20
+_NO_WORKLOADS: Final = (NEWEST, WITHHELD, LEFT)
 
 
 def listing(data: Path) -> bytes:
-    """The digest of each entry that was copied, by path, as JSON."""
-    return json.dumps(copy_from.read_ledger(data).get(NEWEST, {})).encode()
+    """The digest of each entry that was copied, by path, as JSON. A deleted file that was copied again matches no
+    source, so that the client says whether it stays."""
+    ledger = copy_from.read_ledger(data)
+    newest = ledger.get(NEWEST, {})
+    return json.dumps(newest | dict.fromkeys(newest.keys() & ledger.get(REMOVED, {}).keys(), DELETED)).encode()
 
 
 def stage(data: Path) -> Path:
@@ -57,7 +61,10 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
             if digests[name] == DELETED and copy_from.stored(root, name) is not None:
                 (changed if _delete(root, name, ledger) else kept).append(name)
             stays = newest[name] != DIRECTORY and copy_from.stored(root, name) is not None
+            carried = [files[name] for key, files in ledger.items() if key not in _NO_WORKLOADS and name in files]
             copy_from.forget(ledger, name)
+            if carried and digests[name] == DELETED:
+                ledger.setdefault(REMOVED, {})[name] = carried[-1]
             ledger[LEFT] |= {name: ""} if stays else {}
         for name, verdict in copy_from.verdicts(root, ledger, wanted, workload=NEWEST).items():
             is_due = verdict in (Verdict.CREATE, Verdict.REPLACE)
@@ -70,6 +77,8 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
             changed += [name] if is_due else []
             newest[name] = wanted[name]
             withheld.pop(name, None)
+        for name in wanted:
+            ledger.get(REMOVED, {}).pop(name, None)
         for name in wanted.keys() - set(kept):
             ledger[LEFT].pop(name, None)
     imports.discard(data.parent / _STAGING)

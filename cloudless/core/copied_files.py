@@ -47,6 +47,11 @@ def copied_files(spec: WorkloadSpec) -> Iterator[CopiedFiles]:
             yield CopiedFiles(name, claim.name, files, _paths(listed or "[]"), is_sparse)
 
 
+def is_only_mirrored(spec: WorkloadSpec, name: str) -> bool:
+    """Returns whether the workload's volume `name` is a mounted directory whose files the spec does not carry."""
+    return name.startswith(BIND_DIRECTORY) and all(copy.name != name for copy in copied_files(spec))
+
+
 def deletion_annotation(name: str, deleted: Iterable[str]) -> tuple[str, str]:
     """Returns the key and the value of the annotation for the workload's volume `name`."""
     return _DELETED + name, json.dumps(sorted(deleted)[:_DELETED_MAX])

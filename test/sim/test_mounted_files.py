@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from cloudless.api.v1 import volume_pb2 as pb
+from cloudless.ctl.commands.compose import volume_uploads
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.volumes import problems
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
@@ -302,3 +303,32 @@ def test_edits_still_arrive_if_a_directory_grows_after_a_commit(project):
     result = compose_up(project)
     assert (result.ok, "the local copy is ignored" in result.said) == (True, False)
     assert seen(project, "large") == "closed"
+
+
+@pytest.mark.parametrize("restarts", [True, False], ids=["restarted before the apply", "undisturbed"])
+@pytest.mark.parametrize("sizes", ["small-large", "small-small", "large-small"])
+def test_a_deletion_and_an_edit_last_whatever_the_size(project, monkeypatch, sizes, restarts):
+    def deploy(size, edited):
+        (project.home / "small/bulk").write_text("x" * (2**20 if size == "large" else 1))
+        (project.home / "small/edited").write_text(edited)
+        result = compose_up(project)
+        assert result.ok
+        return result.said
+
+    def upload_and_restart(*arguments, **options):
+        changed = upload_all(*arguments, **options)
+        assert project.ctl("compose", "-f", str(project.file), "restart").ok
+        project.stage.pause(20)
+        return changed
+
+    before, after = sizes.split("-")
+    project.commit_locally()
+    deploy(before, "1")
+    (project.home / "small" / FILE).unlink()
+    project.commit_locally()
+    upload_all = volume_uploads.upload_all
+    if restarts:
+        monkeypatch.setattr(volume_uploads, "upload_all", upload_and_restart)
+    assert FILE in deploy(after, "2").partition("deleting from volume")[2]
+    assert (seen(project), project.stage.read(web(project))["/small/edited"]) == (None, "2")
+    assert not is_named(project)

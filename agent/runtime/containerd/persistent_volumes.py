@@ -24,7 +24,7 @@ from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesys
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import copy_from, filesystems, fs_group, imports
 from cloudless.agent.volumes.store import NEW_ROOT_MODE, VolumeStore
-from cloudless.core.copied_files import copied_files
+from cloudless.core.copied_files import copied_files, is_only_mirrored
 from cloudless.core.model import VolumeAttachment
 from cloudless.core.spec import Container, Volume, all_containers
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -126,6 +126,8 @@ class PersistentVolumes:
             group = fs_group_of(sandbox.spec) if _is_written(sandbox, volume) else None
             if was_empty and _is_written(sandbox, volume) and await asyncio.to_thread(imports.is_empty, data):
                 await asyncio.to_thread(suit_user, data, user[0], user[1] if group is None else group)
+            if is_only_mirrored(sandbox.spec, volume.name):
+                await asyncio.to_thread(copy_from.finish_removals, data, workload=sandbox.workload)
             for copy in (copy for copy in copied_files(sandbox.spec) if copy.name == volume.name):
                 files = sources[source.copy_from] / _FILES if source.copy_from else None
                 kept = await asyncio.to_thread(

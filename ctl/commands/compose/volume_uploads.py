@@ -352,6 +352,8 @@ class _Uploads:
             name = workload.metadata.name
             if (each.namespace, name) not in applied or workload.stopped_by or not uses(workload, each.volume):
                 continue
+            if any(one.persistent.copy_from for one in workload.spec.volumes if one.persistent.name == each.volume):
+                continue  # its new spec replaces it, and the present one would copy the earlier files again
             request = control_pb2.StartWorkloadsRequest(namespace=each.namespace, names=[name], restart=True)
             try:
                 rpc.StartWorkloads(self._app.client, request)

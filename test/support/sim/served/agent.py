@@ -23,7 +23,7 @@ from cloudless.agent.volumes import copy_from
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
-from cloudless.core.copied_files import CopiedFiles, copied_files
+from cloudless.core.copied_files import CopiedFiles, copied_files, is_only_mirrored
 from cloudless.core.model import Assignment, DeviceInfo, Feature
 from cloudless.core.node_ports import OPEN, port_key
 from cloudless.core.references import config_map_sources, volumes_at_start
@@ -194,6 +194,8 @@ class _Runtime(NetworkRuntime):
         for mount in container.volume_mounts:
             if volumes[mount.name].persistent:
                 data = self._agent.files.data(uids[mount.name])
+                if is_only_mirrored(sandbox.spec, mount.name):
+                    copy_from.finish_removals(data, workload=sandbox.workload)
                 for copy in (copy for copy in copied_files(sandbox.spec) if copy.name == mount.name):
                     _copy_from(sandbox, copy, data)
                 yield mount.mount_path, data / mount.sub_path

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.volumes import mirror as node
-from cloudless.agent.volumes.copy_from import copy_changed
+from cloudless.agent.volumes.copy_from import Source, copy_changed, finish_removals, read_ledger
 from cloudless.archive.digests import HASHED_BYTES_MAX
 from cloudless.archive.unpacking import Owners, Unpacker
 from cloudless.ctl.commands.volume import mirror as client
@@ -143,6 +143,29 @@ def test_a_rollback_brings_a_deleted_file_back(pair: Pair) -> None:
     assert start() == {"a": "1"}
     pair.edit({"b": "1"})
     assert start() == first
+
+
+@pytest.mark.parametrize("size", ["small", "large"])
+@pytest.mark.parametrize("then", ["", "written", "restored"])
+def test_the_new_spec_deletes_what_the_earlier_one_copied_again(pair: Pair, size: str, then: str) -> None:
+    def start(source: Path) -> None:
+        copy_changed(source, pair.data, workload="app", uid=0, gid=0, known=Source(is_whole=True))
+
+    pair.mirror({"edited": "1", "deep/gone": "1", "own": "1"})
+    start(earlier := shutil.copytree(pair.source, pair.source.with_name("earlier")))
+    pair.edit({"own": "own"}, pair.data)
+    pair.mirror({"edited": "2", "deep": None, "own": None})
+    for _ in ("one replica", "another"):
+        start(earlier)
+        assert "deep/gone" in pair.files(), "the earlier spec may need it"
+        if then == "written":
+            pair.edit({"deep/gone": "own"}, pair.data)
+        if then == "restored":
+            pair.mirror({"deep/gone": "1"})
+        start(pair.source) if size == "small" else finish_removals(pair.data, workload="app")
+        left = {"": {}, "written": {"deep/gone": "own"}, "restored": {"deep/gone": "1"}}[then]
+        assert (pair.files(), (pair.data / "deep").exists()) == ({"edited": "2", "own": "own"} | left, bool(then))
+        assert not read_ledger(pair.data)[":withheld"]
 
 
 def test_a_clone_with_only_placeholders_or_git_stand_ins_removes_nothing(pair: Pair) -> None:
