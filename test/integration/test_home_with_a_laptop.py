@@ -101,3 +101,38 @@ def test_the_copy_on_the_laptop_restores_after_the_loss_of_the_stable_machine(tm
             fabric.wait_for(lambda: sorted(fabric.ready_nodes()) == ["laptop", "new"], what="the nodes", timeout_s=180)
             assert "from snapshot second" in fabric.ctl("volume", "failover", "--node", "nas", "--yes").stdout
             assert shop.inside(fabric, "cat /data/* | md5sum") == digest
+
+
+@pytest.mark.soak
+def test_a_drain_moves_local_snapshots_with_their_volume_and_names_the_others(tmp_path: Path) -> None:
+    with images.running(images.DebianRegistry(tmp_path / "registry")) as registry:
+        project = shop.write_project(tmp_path / "shop", shop.push(registry, "1"))
+        nas, new = (replace(each, labels={}) for each in shop.node_plans(registry, ["nas", "new"]))
+        with shop.new_fabric([nas], tag="clhome") as fabric, ExitStack() as added:
+            added.callback(fabric.purge_agent, new)
+            added.callback(fabric.stop, "agent-new")
+            up = ("compose", "-f", str(project / "compose.yaml"), "up", "-d", "--wait")
+            fabric.ctl("backup", "defaults", "on")
+            fabric.ctl(*up)
+            snapshot(fabric, "leftover")
+            fabric.ctl("delete", "app", "shop")
+            fabric.wait_for(lambda: not fabric.get("replicas"), what="the end of the app")
+            fabric.ctl("delete", "volume", "shop-data", "--yes")
+            fabric.wait_for(lambda: "shop-data" not in fabric.ctl("get", "volumes").stdout, what="the deletion")
+            fabric.ctl(*up)
+            digest = snapshot(fabric, "first")
+            shop.inside(fabric, "echo later > /data/rows")
+
+            fabric.start_agent(new)
+            fabric.wait_for(lambda: "new" in fabric.ready_nodes(), what="the second server")
+            for command in (("drain", "nas"), ("node", "remove", "nas")):
+                said = fabric.ctl(*command, check=False).stderr
+                assert ("default/leftover" in said, "volume clone" in said, "/first" in said) == (True, True, False)
+            fabric.ctl("volume", "clone", "leftover", "saved", "--node", "new")
+            fabric.ctl("cp", "volume/saved:/rows", str(tmp_path / "rows"))
+            assert (tmp_path / "rows").read_text() == "leftover\n"
+            fabric.ctl("delete", "volumesnapshot", "leftover")
+            fabric.wait_for(lambda: fabric.ctl("node", "remove", "nas"), what="the removal", retry=(CloudlessError,))
+            fabric.kill("agent-nas")
+            fabric.ctl("volume", "restore", "shop-data", "first", "--yes")
+            assert shop.inside(fabric, "cat /data/* | md5sum") == digest

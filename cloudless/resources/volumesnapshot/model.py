@@ -133,3 +133,12 @@ def validate_snapshot(metadata: Metadata, spec: VolumeSnapshotSpec) -> Iterator[
     if not is_dns_name(spec.volume):
         what = f"{spec.volume[:80]!r} is not a valid name" if spec.volume else "a volume is required"
         yield Violation("spec.volume", what, "name a Volume of the same namespace")
+
+
+def local_remedy(node_id: str) -> str:
+    """Returns what to do about local snapshots on a node that is to be removed."""
+    return (
+        f"`cloudlessctl drain {node_id}` moves them with their volume; if that is deleted or stays, keep one with "
+        "`cloudlessctl -n NAMESPACE volume clone SNAPSHOT NAME --node OTHER`, and delete each with "
+        "`cloudlessctl -n NAMESPACE delete volumesnapshot SNAPSHOT`"
+    )

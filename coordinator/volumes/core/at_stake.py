@@ -9,6 +9,7 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.volumes.core.inventory import holds_data, users
+from cloudless.coordinator.volumes.core.snapshots import held_by, is_usable
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.core.model import Replica
 from cloudless.core.sources import IMAGE_RUNTIMES
@@ -17,6 +18,8 @@ from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated import image_volumes
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volumesnapshot.model import VolumeSnapshot, local_remedy
+from cloudless.wording import listed
 
 REASON: Final = "DataAtStake"
 _NAMED_MAX: Final = 5
@@ -178,6 +181,19 @@ def refusal(stakes: Iterable[Stake], *, flag: str = "--erase-data") -> FailedPre
         reason=REASON,
         remedy=f"save it with `cloudlessctl cp`, then add {flag}; a persistent volume at that path keeps data",
     )
+
+
+def snapshots_refusal(state: State, node_id: str) -> FailedPrecondition | None:
+    """Returns why a node is not removed unless the caller abandons objects: no other that is present has a snapshot."""
+    names = [
+        "/".join(key)
+        for key, each in sorted(state.table(VolumeSnapshot).items())
+        if is_usable(each) and node_id in (nodes := held_by(state, each))
+        if not any(state.is_ready(other) for other in nodes if other != node_id)
+    ]
+    what = f"node {node_id} has the only available copy of the snapshots {listed(names)}"
+    remedy = f"{local_remedy(node_id)}; `node remove --abandon-objects` accepts their loss"
+    return FailedPrecondition(what, reason="NodeHoldsObjects", remedy=remedy) if names else None
 
 
 def objects_refusal(stakes: Iterable[Stake]) -> FailedPrecondition | None:

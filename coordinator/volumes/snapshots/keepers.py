@@ -22,6 +22,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
     READ_BACK_SCHEMA,
     REPOSITORIES,
     held_by,
+    is_usable,
     latest_snapshot,
     repository_of,
     stored_in,
@@ -104,7 +105,7 @@ def _may_travel(state: State, volume: PersistentVolume) -> bool:
 
 def wanted(state: State, repository: VolumeRepository) -> list[RepositoryKeeper]:
     """Returns the keepers that a repository should have, with the volume's node first. A keeper stays while it is away,
-    and none is removed while the volume is unavailable."""
+    and none is removed while the volume is unavailable, or before another that is present has its snapshots."""
     namespace, stored = repository.metadata.namespace, stored_in(state, repository.metadata.name)
     name, known = stored[-1].spec.volume if stored else "", {each.node_id: each for each in repository.keepers}
     volume = state.table(PersistentVolume).get((namespace, name))
@@ -114,7 +115,8 @@ def wanted(state: State, repository: VolumeRepository) -> list[RepositoryKeeper]
         return list(repository.keepers)
     own = volume.status.node_id if volume else repository.keepers[0].node_id
     users, travels = mounts.governing(state, namespace, name), volume is not None and _may_travel(state, volume)
-    found, places = [RepositoryKeeper(own)], _OTHERS_MAX
+    is_leaving = volume is None and (own not in state.nodes or state.nodes[own].draining)
+    found, places = [RepositoryKeeper(own)] * (not is_leaving), _OTHERS_MAX
     others = (each for each in holders(state).values() if each.node_id != own and not each.draining)
     for each in sorted(others, key=lambda each: (each.node_id not in known, instability(state.nodes[each.node_id]))):
         if broken_rule(state.nodes[each.node_id], namespace, users) or not has_room(state, each, KEEPING_ONE):
@@ -123,7 +125,12 @@ def wanted(state: State, repository: VolumeRepository) -> list[RepositoryKeeper]
         if each.node_id in known or (travels and takes and places > 0 and each.takes_chunks and not each.metered):
             found.append(RepositoryKeeper(each.node_id, full=not takes))
             places -= not each.gone
-    return found
+    staying = {each.node_id for each in found}
+    held = (held_by(state, each) for each in stored if is_usable(each))
+    needed = {node_id for nodes in held if not any(map(state.is_ready, staying & set(nodes))) for node_id in nodes}
+    # These count as full, so that they get nothing new.
+    found += [RepositoryKeeper(node_id, full=True) for node_id in known if node_id in needed - staying]
+    return found or list(repository.keepers)
 
 
 def others(state: State, volume: PersistentVolume) -> tuple[RepositoryKeeper, ...]:

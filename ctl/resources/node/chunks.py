@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 _POLL_S: Final = 0.5
 _SURVEY_WAIT_MS: Final = 15_000
+_KEEPERS_PAUSE_MS: Final = 10_000  # nothing moves while the leader names a new keeper, and then releases the old one
 
 
 def storage_status(app: App) -> Any:
@@ -44,12 +45,31 @@ def held_chunks(app: App, node: types_pb2.Node, *, current: bool = False) -> Any
     return None
 
 
+def local_snapshots(app: App, node_id: str) -> list[str]:
+    """Returns the snapshots that the node is a keeper of, as NAMESPACE/NAME; none if the user may not list them."""
+    from cloudless.ctl.resources.stub import Query
+    from cloudless.ctl.resources.volumesnapshot.resource import snapshots_of
+
+    try:
+        found = snapshots_of(app, Query(all_namespaces=True))
+    except CloudlessError as error:
+        if error.retryable:
+            raise
+        return []
+    return [f"{each.metadata.namespace}/{each.metadata.name}" for each in found if node_id in each.status.held_by]
+
+
 def wait_until_moved(app: App, node: types_pb2.Node, *, timeout_ms: int) -> Any:
     """Waits until repair has moved all movable chunks. Returns as `held_chunks`. Raises DeadlineExceeded."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
+    pause_ms, busy_ms = _KEEPERS_PAUSE_MS * bool(local_snapshots(app, node.id)), app.clock.monotonic_ms()
     with Progress(app) as progress:
-        while (health := held_chunks(app, node)) is not None and (health.moving or not health.leaving):
-            if app.clock.monotonic_ms() >= end_ms:
+        while (health := held_chunks(app, node)) is not None:
+            if health.moving or not health.leaving:
+                busy_ms = app.clock.monotonic_ms()
+            elif not health.chunks or app.clock.monotonic_ms() >= min(busy_ms + pause_ms, end_ms):
+                break
+            if busy_ms >= end_ms:
                 progress.clear()
                 raise DeadlineExceeded(
                     f"{health.moving or health.chunks:,} chunks are still being moved off {node.id}",

@@ -12,6 +12,7 @@ from cloudless.ctl.resources.node import wait as waiting
 from cloudless.ctl.resources.node.data import budget_holds, volumes_on
 from cloudless.ctl.resources.node.moves import VolumeMoves
 from cloudless.errors import DeadlineExceeded
+from cloudless.resources.volumesnapshot.model import local_remedy
 from cloudless.wording import listed
 
 # longer than a drain waits for capacity elsewhere, so that a budget is then the cause
@@ -60,6 +61,9 @@ class Drain:
             self._app.note(
                 f"warning: {name} keeps {chunks.describe_chunks(self._chunks)}: no other node can take them now"
             )
+            if kept := chunks.local_snapshots(self._app, name):
+                self._app.note(f"warning: {name} keeps the snapshots {listed(kept)}")
+                self._app.note(f"hint: {local_remedy(name)}")
         self._stopped = waiting.unplaced(self._app, left)
         pinned = {key for key in left.values() if self._is_pinned(key)}  # their successors may not be on record yet
         self._stopped |= {key: list(left.values()).count(key) for key in sorted(pinned)}

@@ -4,9 +4,12 @@ import pytest
 
 from cloudless.coordinator.core.commands import AnnounceCoordinator, DeleteWorkload, ReportNode, UpdateNode
 from cloudless.coordinator.storage.holders.state import ReportStorageNode
-from cloudless.coordinator.volumes.core.snapshots import held_by
+from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.volumes.core.snapshots import flaw_of, held_by, repository_of
+from cloudless.coordinator.volumes.core.table import DeleteVolume
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.volumes.snapshots import keepers
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
 from cloudless.core import spec as s
 from cloudless.core.model import DeviceClass, Feature, NodeState
 from cloudless.core.replacing import replace
@@ -135,3 +138,59 @@ def test_a_manual_snapshot_is_local_unless_it_would_then_get_fewer_copies(node, 
     fabric.do(ReportStorageNode(StorageNode("nas", "disk", capacity_bytes=GIB, refusing=refusing, coordinator_id="c1")))
     snapshot = fabric.snapshot("data", "mine")
     assert held_by(fabric.state, snapshot) == held
+
+
+def leftover(laptop):
+    """Returns a fabric with a manual snapshot of a deleted volume, and a new server. The old one is being drained."""
+    fabric = home(laptop)
+    fabric.snapshot("data", "mine")
+    copy(fabric)
+    fabric.do(DeleteWorkload(NAMESPACE, "db"))
+    fabric.settle()
+    fabric.do(DeleteVolume(NAMESPACE, "data"))
+    fabric.advance(HOUR)
+    fabric.join("new", info=SERVER)
+    hold(fabric, "new")
+    fabric.drain("nas")
+    return fabric
+
+
+def test_the_removal_of_the_last_keeper_names_the_snapshots_of_a_deleted_volume():
+    fabric = leftover(None)
+    assert copy(fabric) == ["nas (full)"], "no rule is left that permits the new node"
+    refusal = at_stake.snapshots_refusal(fabric.state, "nas")
+    assert f"{NAMESPACE}/mine" in refusal.message
+    assert "volume clone" in refusal.remedy
+    for name in fabric.snapshots():
+        fabric.do(DeleteVolumeSnapshot(NAMESPACE, name))
+    assert at_stake.snapshots_refusal(fabric.state, "nas") is None
+
+
+def test_a_drained_node_leaves_the_snapshots_of_a_deleted_volume_to_a_keeper_that_is_present():
+    fabric = leftover(LAPTOP)
+    fabric.set_state("laptop", NodeState.LOST)
+    assert copy(fabric) == ["laptop", "nas (full)"]
+    assert at_stake.snapshots_refusal(fabric.state, "nas") is not None
+    fabric.set_state("laptop", NodeState.READY)
+    assert copy(fabric) == ["laptop"]
+    assert at_stake.snapshots_refusal(fabric.state, "nas") is None
+
+
+def test_a_snapshot_follows_its_volume_to_a_second_server_and_is_never_listed_as_lost():
+    fabric = home(None)
+    mine = fabric.snapshot("data", "mine")
+    fabric.write("data", "second")
+    fabric.join("new", info=SERVER)
+    hold(fabric, "new")
+    fabric.drain("nas")
+    fabric.advance(HOUR)
+    assert fabric.volume("data").status.node_id == "new"
+    for copied in (0, mine.status.id, mine.status.id):
+        repository = repository_of(fabric.state, mine)
+        found = keepers.wanted(fabric.state, repository)
+        found = tuple(replace(each, snapshot_id=copied) if each.node_id == "new" else each for each in found)
+        fabric.do(keepers.SetRepositoryKeepers(NAMESPACE, repository.metadata.name, found))
+        assert flaw_of(fabric.state, mine) == ""
+    assert held_by(fabric.state, mine) == ("new",)
+    fabric.ask(TransferKind.RESTORE, "data", snapshot="mine")
+    assert fabric.read("data") == "first"
