@@ -19,8 +19,10 @@ from cloudless.coordinator.volumes.core.scrubs import takes_scrubs
 from cloudless.coordinator.volumes.core.snapshots import (
     SNAPSHOTS,
     capture_obstacle,
+    history_of,
     is_needed,
     is_sealed,
+    is_usable,
     latest_snapshot,
     own_snapshots,
     snapshots_of,
@@ -112,7 +114,7 @@ def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
     )
     until_ms = max((volume.status.scheduled_until_ms, *(each for each in begun if each <= now_ms)))
     due_ms = cron.next_due(schedule, until_ms) if 0 < until_ms <= now_ms + AHEAD_MS else now_ms
-    if _needs_new_start(state, volume, now_ms):
+    if _needs_new_start(state, volume, now_ms) or _has_gone_back(state, volume, now_ms):
         due_ms = now_ms
     if (failed := failed_schedule(state, volume)) is not None and level(state) >= REVISIONS_SCHEMA:
         delay_ms = exponential_delay(failed.status.retries, first=_RETRY_MS, limit=_RETRY_MS_MAX)
@@ -137,6 +139,17 @@ def _needs_new_start(state: State, volume: PersistentVolume, now_ms: int) -> boo
     return (
         not until_ms and state.table(VolumeRepository).get(_latest_repository(state, volume), _NO_REPOSITORY).stranded
     )
+
+
+def _has_gone_back(state: State, volume: PersistentVolume, now_ms: int) -> bool:
+    """Returns whether a restore has left the newest snapshot of an external bucket behind since one was last due. A
+    restore without this fabric would take that snapshot for the present data."""
+    fill = volume.status.fill
+    if fill is None or not fill.snapshot_id or not volume.status.scheduled_until_ms < fill.finished_at_ms <= now_ms:
+        return False
+    newest = [each.status for each in own_snapshots(state, volume) if is_usable(each)][-1:]
+    is_left = any(each.history != history_of(volume) and each.id != fill.snapshot_id for each in newest)
+    return is_left and policy_of(state, volume).destination is not None
 
 
 def _latest_repository(state: State, volume: PersistentVolume) -> Key:

@@ -14,6 +14,7 @@ from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.model import REVISIONS_MAX, App, AppRevision
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination
+from cloudless.resources.volume.transfer import TransferKind
 from cloudless.testing.fakes.fabric_model import NAMESPACE
 from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric
 from cloudless.testing.fakes.volume_fabric import GIB, using
@@ -85,3 +86,17 @@ def test_no_point_is_recorded_until_every_coordinator_knows_them():
     assert (bool(shop.snapshots()), shop.points()) == (True, [])
     shop.do(AnnounceCoordinator("c1", "0.4.0", SCHEMA))
     assert len(shop.points()) == 1
+
+
+def test_a_restored_volume_gets_a_snapshot_at_once_so_that_the_newest_in_the_bucket_is_not_the_ruined_one(shop):
+    shop.write("rows", "good")
+    shop.snapshot("rows", "good")
+    shop.write("rows", "ruined")
+    shop.snapshot("rows", "ruined")
+    shop.advance(1000)
+    shop.ask(TransferKind.RESTORE, "rows", snapshot="good")
+    count = len(shop.snapshots())
+    newest = max((each.status for each in shop.snapshots().values() if each.spec.volume == "rows"), key=lambda s: s.id)
+    assert shop.stored[newest.repository, newest.id] == "good"
+    shop.advance(1000)
+    assert len(shop.snapshots()) == count
