@@ -37,11 +37,13 @@ TARGET, KEY, DEFAULTS = "Set up an off-site copy", "The recovery key", "Default 
 SNAPSHOTS, BACKUPS = "Snapshots", "Backups of the coordinators"
 FILE_BACK, NO_FABRIC, DATA = "Restore one file", "Files without a fabric", "Restore a whole volume"
 NODE, SOME, EVERY = "Replace a dead machine", "Some coordinators are lost", "Every coordinator is lost"
-MACHINES, OFFSITE = "Every machine is lost", "The off-site copies were deleted"
+MACHINES, OFFSITE = "Restore only the apps", "The off-site copies were deleted"
 DISK, KEYS = "Only a disk is left", "A key or password is lost"
 INVITE, REMOVE = "Invite someone", "Remove someone"
 # These need SSH or the installer, so test/hosts/check_copies.py and test_install.py take their steps.
 LAPTOP, RESTORE = "A laptop was stolen", "Restore a backup of the coordinators"
+APP = "Restore an app"
+WHOLE = "Every machine is lost"  # test_fabric_restore.py runs its command
 APP_BLOCKS = 2  # of MACHINES, those that restore apps. The two tests share that section
 
 
@@ -158,7 +160,7 @@ def volumes(fabric: LocalFabric) -> dict[str, dict]:
 def test_the_tests_follow_every_section() -> None:
     assert set(blocks_of("backups.md")) == {TARGET, KEY, DEFAULTS, SNAPSHOTS, BACKUPS}
     followed = {FILE_BACK, NO_FABRIC, DATA, NODE, SOME, EVERY, MACHINES, OFFSITE, DISK, KEYS}
-    assert set(blocks_of("recovery.md")) == followed | {LAPTOP, RESTORE}
+    assert set(blocks_of("recovery.md")) == followed | {APP, WHOLE, LAPTOP, RESTORE}
 
 
 def test_a_person_is_invited_and_removed(operator: Operator) -> None:
@@ -294,12 +296,21 @@ def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
         operator.follow(fabric, DATA)
         assert rows(fabric) == ["first"] * 3
 
+        write(fabric, "pointed")
+        for name in volumes(fabric):
+            fabric.ctl("volume", "snapshot", name)
+        fabric.ctl("backup", "target", "--wait", "--timeout", "60s")
+        write(fabric, "mistake")
+        assert "off-site" in operator.follow(fabric, APP, **{"yesterday 18:00": "now"})
+        assert rows(fabric) == ["pointed"] * 3
+        write(fabric, "first")
+
         shop.push(operator.registry, "2")
         fabric.ctl("app", "update-policy", "shop", "--settle", "2s")
         operator.run(fabric, "cloudlessctl app update shop --wait")
         assert shop.facts(fabric)[4] == "2"
         write(fabric, "migrated")
-        operator.follow(fabric, DATA)
+        operator.follow(fabric, APP)
         assert (rows(fabric), shop.facts(fabric)[4]) == (["first"] * 3, "1")
 
         write(fabric, "second")
@@ -312,7 +323,7 @@ def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
 
         fabric.ctl("app", "delete", "shop", "--volumes")
         fabric.wait_for(lambda: not fabric.get("volumes"), what="the deletion")
-        operator.follow(fabric, DATA)
+        operator.follow(fabric, APP)
         assert rows(fabric) == ["second"] * 3
         write(fabric, "third")
         for name in volumes(fabric):
@@ -334,4 +345,4 @@ def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
     with shop.new_fabric(plans(operator, "n4"), tag="cldisb") as fabric:
         operator.follow(fabric, OFFSITE)
         assert (shop.facts(fabric), rows(fabric)) == (expected, ["third"] * 3)
-    assert operator.has_followed(TARGET, KEY, FILE_BACK, DATA, KEYS, SNAPSHOTS, BACKUPS, MACHINES, OFFSITE)
+    assert operator.has_followed(TARGET, KEY, FILE_BACK, APP, DATA, KEYS, SNAPSHOTS, BACKUPS, MACHINES, OFFSITE)
