@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import operator
 import os
 import stat
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -84,7 +85,7 @@ class Listing:
 
     def ordered(self) -> list[tuple[Parents, os.stat_result]]:
         """In the order of a manifest."""
-        return [(path, self.statuses[path]) for path in sorted(self.statuses)]
+        return sorted(self.statuses.items(), key=operator.itemgetter(0))
 
     def files(self, wanted: Callable[[os.stat_result], bool], among: Iterable[Parents] | None = None) -> Statuses:
         """The regular files that are wanted, each under one name, in order."""

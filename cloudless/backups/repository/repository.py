@@ -345,7 +345,10 @@ class SnapshotWriter:
             for pack, size in root.packs.items()
             if present.get(PACKS + pack) == size and not (compact and 2 * used[pack] < size)
         }
-        self.locations |= {one: where for one, where in root.locations.items() if where.pack in self._pack_sizes}
+        if used.keys() <= self._pack_sizes.keys():
+            self.locations |= root.locations
+        else:
+            self.locations |= {one: where for one, where in root.locations.items() if where.pack in self._pack_sizes}
         return list(zip(lines, decoded, strict=True))
 
     def add(self, blocks: Iterable[bytes], offset: int = 0) -> list[Piece]:
