@@ -161,7 +161,8 @@ class Volume(Data):
         failure = f"its last snapshot failed: {last.status.message}" if last and failed else ""
         lacks_standby = "" if is_copied and status.standby.by_default else status.standby.message
         unread = unread_cause([each.status for each in self._snapshots], facts.now_ms)
-        full = [f"{each.node_id} has no space for newer snapshots" for each in status.keepers if each.full]
+        why = "gets no newer snapshots: it is short of space, is draining, or may no longer have the data"
+        full = [f"{each.node_id} {why}" for each in status.keepers if each.full]
         warnings = (
             *full,
             failure,

@@ -35,7 +35,7 @@ from cloudless.discovery.choice import host_of
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.bucket.snapshots import RESTORING, WHOLE_FABRIC
 from cloudless.resources.volume.model import NO_PROTECTION
-from cloudless.wording import counted
+from cloudless.wording import counted, listed
 
 TIMEOUT_MS: Final = 48 * 3_600_000  # for a large volume on a home link
 _START_MS: Final = 300_000  # for which an app is awaited
@@ -214,6 +214,16 @@ class FabricRestore:
             target.take_over(self.app)
         else:
             self.app.note(f"warning: this fabric makes no off-site copies yet\nhint: {target.TAKE_OVER}")
+            own = (each.metadata for each in VOLUMES.items(self.app, _ALL)[0] if _has_own_destination(each))
+            if names := [f"{each.namespace}/{each.name}" for each in own]:
+                self.app.note(
+                    f"warning: the snapshots of volume {listed(names)} still go to their own destination, where they "
+                    "count as the newest; after a rehearsal, delete them with `cloudlessctl delete volumesnapshot`"
+                )
+
+
+def _has_own_destination(volume: Any) -> bool:
+    return any(each.HasField("destination") for each in (volume.spec.snapshots, volume.status.snapshots))
 
 
 def _history(found: Sequence[Stored], kind: str, record: Any) -> list[Stored]:
