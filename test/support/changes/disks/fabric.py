@@ -110,7 +110,7 @@ class DiskFabric(SnapshotFabric):
         return (
             {}
             if stored is None or stored.broken
-            else {each.name: each.read_bytes() for each in self.data(name).iterdir()}
+            else {each.name: each.read_bytes() for each in self.data(name).iterdir() if not each.is_dir()}
         )
 
     def files_in(self, snapshot: str) -> Files:
