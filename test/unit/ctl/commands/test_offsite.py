@@ -201,7 +201,7 @@ def test_damage_costs_only_the_files_that_it_touches(backup, bucket, tmp_path, m
 
     outcome = backup("verify", "first", "-o", "json")
     assert (outcome.code, json.loads(outcome.out)["items"][0]["damagedFiles"]) == (1, lost)
-    assert "damaged: volume//album:3 in " in backup("verify").out
+    assert "damaged: volume/album:3 in " in backup("verify").out
 
 
 def test_a_tar_archive_of_a_damaged_snapshot_is_complete(bucket, tmp_path, monkeypatch):

@@ -46,7 +46,7 @@ def bucket(*, schedule="", **snapshots):
         metadata={"namespace": "shop", "name": "photos"},
         spec={"snapshots": {"schedule": schedule, "destination": to}} if schedule else {},
         status={"objects": 3},
-        snapshots=snapshots if schedule else None,  # as the API returns it
+        snapshots=snapshots if schedule or snapshots else None,  # as the API returns it
         updated_at_ms=NOW - DAY,
     )
 
