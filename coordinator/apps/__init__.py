@@ -4,7 +4,8 @@ definitions  the App kind, and the RPCs that apply, update, roll back and delete
 domains      the host names that apps have beside their files, and the list of all ways in
 git          apps that follow a repository: their follower, their builds and their webhook
 offsite      the fabric's off-site target, which gets a copy of each app
-restore_points  an app's revision with a snapshot of each volume, and the return to one
+restore_points  the records of an app's revision with a snapshot of each volume
+restores     the RPCs that return an app to a restore point
 updates      the steps of every change: pulls, snapshots, a verdict, and a rollback
 core         pure: which resources an app owns, what a change removes, the history and the status
 
@@ -52,7 +53,7 @@ def _loops(backend: Backend) -> list[Loop]:
 
 SUBSYSTEM: Final = Subsystem(
     state=("definitions", "domains", "git", "offsite", "restore_points", "updates"),
-    api=("definitions", "domains", "git", "offsite", "restore_points"),
+    api=("definitions", "domains", "git", "offsite", "restores"),
     routes=("git",),
     loops=_loops,
 )

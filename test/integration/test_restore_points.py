@@ -73,5 +73,37 @@ def test_an_app_returns_from_before_the_damage_with_its_size_protection_and_rule
         assert "ingress" in copied("networkpolicy", "closed")
         assert copied("workload", "shop-db")["placement"]["nodeSelector"] == edited["spec"]["placement"]["nodeSelector"]
 
+        def packs(snapshot: str) -> list[str]:
+            status = fabric.get("volumesnapshot", snapshot)[0]["status"]
+            prefix = f"{status['repository']}/packs/{int(status['id']):019}"
+            return [each["Key"] for each in s3.client.list_objects_v2(Bucket="backups", Prefix=prefix)["Contents"]]
+
+        def flip(key: str, offset: int) -> None:
+            data = bytearray(s3.client.get_object(Bucket="backups", Key=key)["Body"].read())
+            data[offset] ^= 1
+            s3.client.put_object(Bucket="backups", Key=key, Body=bytes(data))
+
+        # A point that the bucket has just lost does not stop the app.
+        ruined, running = points()[-1], [each["id"] for each in fabric.get("replicas")]
+        write("later")
+        for key in packs("ruined"):
+            s3.client.delete_object(Bucket="backups", Key=key)
+        assert "cannot be restored" in fabric.ctl("app", "restore", "shop", ruined["id"], "--yes", check=False).stderr
+        assert [each["id"] for each in fabric.get("replicas")] == running
+
+        # The snapshot that keeps the present data would share a damaged chunk.
+        size = shop.inside(fabric, "head -c 300000 /dev/urandom > /data/photo; sync; cat /data/photo | wc -c")
+        fabric.ctl("volume", "snapshot", "shop-data", "--name", "photo")
+        flip(*packs("photo"), 100_000)
+        assert "is damaged" in fabric.ctl("cp", "snapshot/photo:/photo", str(tmp_path / "x"), check=False).stderr
         fabric.ctl("app", "restore", "shop", good["id"], "--yes")
         assert shop.inside(fabric, "cat /data/rows") == "good\n"
+        names = (each["metadata"]["name"] for each in fabric.get("volumesnapshots"))
+        (kept,) = (name for name in names if name.startswith("shop-data.update-"))
+        fabric.ctl("cp", f"snapshot/{kept}:/photo", str(tmp_path / "photo"))
+        assert (tmp_path / "photo").stat().st_size == int(size)
+
+        key = s3.client.list_objects_v2(Bucket="backups", Prefix="fabric-")["Contents"][-1]["Key"]
+        flip(key, 200)
+        rows = fabric.ctl("backup", "verify", "s3://backups", *s3.flags, check=False).stdout.splitlines()
+        assert [row for row in rows if "control plane" in row and not row.endswith("ok")]

@@ -5,8 +5,12 @@ import random
 
 import pytest
 
+from cloudless.api.v1 import app_pb2
+from cloudless.api.v1.convert import to_proto
 from cloudless.ctl.output.times import instant
-from cloudless.resources.app.model import REVISIONS_MAX
+from cloudless.problems.model import Facts
+from cloudless.problems.rules import updates
+from cloudless.resources.app.model import REVISIONS_MAX, App
 from cloudless.testing.changes.project import Form, Project
 from cloudless.testing.changes.simulated import SimulatedStage
 from cloudless.testing.changes.stage import WEB
@@ -29,6 +33,12 @@ volumes: {rows: {}, files: {}}
 class Diary:
     def __init__(self, project, file):
         self.stage, self.ctl, self._file = project.stage, project.ctl, file
+        self._client = project.client
+
+    def problems(self):
+        app = self._client.resources(App).get("diary")
+        facts = Facts(app.update.updates[-1].phase_since_ms + 1000, apps=[to_proto(app, app_pb2.App)])
+        return [each.reason for each in updates.problems(facts)]
 
     def deploy(self, release, more="", *flags):
         self._file.write_text(APP % (release, more))
@@ -84,9 +94,10 @@ def test_an_app_returns_to_the_revision_and_the_data_of_a_time_and_keeps_its_pre
     assert done.ok, done.said
     assert diary.seen() == ("first", "good", "good")
     assert "Failed" not in diary.ctl("app", "history", "diary").said
-    assert "UpdateFailed" not in diary.ctl("get", "problems", "-o", "json").said
+    assert diary.problems() == []
     diary.stage.pause(5)
-    assert [each["snapshot"] for each in diary.points()[-1]["volumes"]] == ["files-good", "rows-good"]
+    restored = [each for each in diary.points() if each["appRevision"]["cause"].startswith("rollback")]
+    assert {part["snapshot"] for each in restored for part in each["volumes"]} == {"files-good", "rows-good"}
 
     back = next(line for line in done.said.splitlines() if "to return to it" in line and "diary-rows" in line)
     assert diary.ctl(*back.partition("cloudlessctl ")[2].split()[:4], "--yes").ok
@@ -104,6 +115,19 @@ def test_a_restore_opens_no_port_unasked_and_can_leave_the_revision(diary):
     assert diary.seen() == ("closed", "ruined", "ruined")
     assert diary.ctl("app", "restore", "diary", point, "--data-only", "--yes").ok
     assert diary.seen() == ("closed", "good", "good")
+
+
+def test_a_cancelled_restore_that_has_changed_nothing_starts_the_app_again(diary, monkeypatch):
+    diary.deploy("first")
+    diary.write("good")
+    diary.write("later", snapshot=False)
+    monkeypatch.setattr(volume_tasks, "_FAILURES", 1.0)
+    assert diary.ctl("app", "restore", "diary", "--yes", "--no-wait").ok
+    diary.stage.pause(60)
+    assert diary.problems() == ["UpdateWaiting"]
+    diary.ctl("app", "update", "diary", "--cancel")
+    diary.stage.pause(30)
+    assert diary.seen() == ("first", "later", "later")
 
 
 def test_a_point_ends_with_one_of_its_snapshots_and_all_end_with_their_app(diary):

@@ -129,12 +129,14 @@ class PutSnapshotSchedule(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[SnapshotScheduleSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
 
 class BeginSnapshotCheck(_message.Message):
-    __slots__ = ("namespace", "snapshot")
+    __slots__ = ("namespace", "snapshot", "urgent")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    URGENT_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     snapshot: str
-    def __init__(self, namespace: _Optional[str] = ..., snapshot: _Optional[str] = ...) -> None: ...
+    urgent: bool
+    def __init__(self, namespace: _Optional[str] = ..., snapshot: _Optional[str] = ..., urgent: bool = ...) -> None: ...
 
 class DeleteSnapshotSchedule(_message.Message):
     __slots__ = ("namespace", "name")

@@ -107,5 +107,6 @@ def lacking(found: Sequence[Stored], copy: Stored, *, is_exact: bool) -> list[st
             own = [each for each in found if each.source == source]
             own = [each for each in own if volume.created_at_ms in (0, each.about.source_created_at_ms)]
             has_later = not is_exact and any(each.about.taken_at_ms > copy.about.taken_at_ms for each in own)
-            names += [name] if not own or (name in gone and not has_later) else []
+            is_unnamed = bool(copy.parts) and all(part.volume != name for part in copy.parts)
+            names += [name] if not own or ((name in gone or is_unnamed) and not has_later) else []
     return names

@@ -29,7 +29,8 @@ def _of_app(app: Any, now_ms: int) -> Iterator[tuple[Severity, str, str, str]]:
     age_ms = now_ms - last.phase_since_ms
     if is_running(last):
         is_down = last.phase in _GOING_BACK
-        if age_ms > (_STOPPED_MS if is_down else (app.spec.updates.timeout_ms or TIMEOUT_MS) + _SLOW_MS):
+        is_stuck = is_down and " is retried" in last.message
+        if is_stuck or age_ms > (_STOPPED_MS if is_down else (app.spec.updates.timeout_ms or TIMEOUT_MS) + _SLOW_MS):
             step = "it continues when it can; to end it: `cloudlessctl app update {} --cancel`"
             yield Severity.ERROR if is_down else Severity.WARNING, "UpdateWaiting", activity(last), step
         return

@@ -21,6 +21,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage, transact
+from cloudless.coordinator.volumes.snapshots.files_api import require_readable
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
@@ -67,6 +68,7 @@ class Updates(BaseHandlers):
             if not request.erase_data:
                 await NodeImages(self._backend).refuse_erasure(list(draft.records.values()))
             if not request.dry_run:
+                await require_readable(self._backend, draft.namespace, (each.before for each in draft.update.volumes))
                 draft = await self._write(request, lambda draft: starting.begin_undo(draft, actor=actor))
         outside = volumes.unprotected(draft.state, draft.app, (each.name for each in draft.update.volumes))
         return pb.UndoAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate), unprotected=outside)
@@ -81,6 +83,9 @@ class Updates(BaseHandlers):
             await undo_revision(
                 stage, app, number, actor=actor, cause=cause, erase_data=request.erase_data, reach=Reach.of(request)
             )
+            stored = find_app(stage.state, *key).update
+            if stored is not None and not request.dry_run:
+                await require_readable(self._backend, key[0], (each.before for each in stored.updates[-1].volumes))
 
         _, state = await transact(self._backend, write, dry_run=request.dry_run, alone=ALONE)
         return Draft(state, find_app(state, *key), index=before.index, deadlines=before.deadlines)

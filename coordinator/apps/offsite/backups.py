@@ -22,7 +22,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.volumes.core.protection import is_covered, protection_of
 from cloudless.coordinator.volumes.core.schedules import followed_by, policy_of
-from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots
+from cloudless.coordinator.volumes.core.snapshots import history_of, is_usable, own_snapshots
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
@@ -122,9 +122,14 @@ def snapshots_of(state: State, app: App) -> Iterator[pb.AppBackupSnapshot]:
     namespace, repositories = app.metadata.namespace, state.table(VolumeRepository)
     for name, snapshot in plan.snapshots_for(state, app).items():
         status, repository = snapshot.status, repositories[namespace, snapshot.status.repository]
-        own = own_snapshots(state, state.table(PersistentVolume)[namespace, name])
+        volume = state.table(PersistentVolume)[namespace, name]
+        history = "" if name in plan.returning_to(state, app) else history_of(volume)
         # A snapshot that the volume's contents do not descend from must not pass for a later one.
-        left = (each.status.id for each in own if is_usable(each) and each.status.history != status.history)
+        left = (
+            each.status.id
+            for each in own_snapshots(state, volume)
+            if is_usable(each) and each.status.history != history
+        )
         yield pb.AppBackupSnapshot(
             volume=name,
             repository=status.repository,

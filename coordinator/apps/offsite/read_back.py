@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -48,11 +48,12 @@ Open = Callable[[S3Location], contextlib.AbstractContextManager[S3Directory]]
 @dataclass(eq=False, repr=False)
 class Reader:
     """Remembers the roots that it has read, so that a further pass costs one listing for each repository. With
-    `only_target`, it leaves out earlier targets, which may no longer answer."""
+    `only_target`, it leaves out earlier targets, which may no longer answer. `only` limits it to these repositories."""
 
     envelope: Envelope
     open: Open = lambda at: contextlib.closing(S3Directory(at))
     only_target: bool = False
+    only: Container[str] | None = None
 
     def __post_init__(self) -> None:
         self._known: dict[str, dict[Reference, Known]] = {}  # by repository
@@ -61,8 +62,9 @@ class Reader:
         """Returns the entries for what differs from the records. Blocks. Not thread-safe."""
         self._state, self._now_ms, self._earlier, self._known = state, now_ms, self._known, {}
         self._outages: dict[str, str] = {}  # by endpoint: an error for which each further listing would wait as long
-        volumes = (self._of_volume(each) for _, each in sorted(state.table(VolumeRepository).items()))
-        return list(itertools.chain(*volumes, *map(self._of_bucket, scheduled(state))))
+        repositories = sorted(state.table(VolumeRepository).items())
+        volumes = (self._of_volume(each) for (_, name), each in repositories if self.only is None or name in self.only)
+        return list(itertools.chain(*volumes, *map(self._of_bucket, scheduled(state) if self.only is None else ())))
 
     def _of_volume(self, repository: VolumeRepository) -> Iterator[Command]:
         (namespace, name), to = REPOSITORIES.key(repository), repository.destination

@@ -299,5 +299,9 @@ def _data_inputs(state: State) -> object:
     return (
         {key: (each.status.phase, is_restorable(state, each)) for key, each in state.table(VolumeSnapshot).items()},
         {key: each.status.history for key, each in state.table(PersistentVolume).items()},
-        {key for key, each in state.table(App).items() if each.update and each.update.running},
+        {
+            key: each.update.running.phase
+            for key, each in state.table(App).items()
+            if each.update and each.update.running
+        },
     )

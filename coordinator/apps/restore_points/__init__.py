@@ -3,7 +3,6 @@
 plan    pure: when an app gets a point, and when one expires
 choice  pure: the status of a point, and the one that a restore uses
 state   stores them
-api     lists them, and returns an app to one
 
 `offsite.saving` runs the plan, because a point is also a copy at the off-site target, if there is one.
 """

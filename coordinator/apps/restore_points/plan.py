@@ -35,6 +35,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.resources.app.model import REVISIONS_MAX, App
 from cloudless.resources.app.restore_point import RestorePoint, RestorePointCopy, RestorePointVolume
+from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
 
@@ -84,14 +85,28 @@ def snapshots_for(state: State, app: App) -> dict[str, VolumeSnapshot]:
         return {}
     volumes = volumes_of(state, app)
     newest = {volume.metadata.name: found for volume in volumes if (found := _newest(state, volume))}
-    # An update's own snapshots are temporary, or hold the state that it is taking back.
-    if (app.update is not None and app.update.running is not None) or _is_within_round(state, volumes, newest):
+    if returning := returning_to(state, app):  # the app has its earlier revision already, and the data follows
+        return newest | {
+            name: each for name, each in returning.items() if name in newest and is_restorable(state, each)
+        }
+    update = app.update.running if app.update else None
+    # An update's own snapshots are temporary.
+    if (update is not None and update.phase is not Phase.RECOVERING) or _is_within_round(state, volumes, newest):
         last = points_of(state, app)[-1:]
         parts = (part for point in last for part in point.volumes)
         held = {part.name: snapshot_of(state, app.metadata.namespace, part) for part in parts}
         intact = {name: each for name, each in held.items() if name in newest and each and is_restorable(state, each)}
         return intact if len(intact) == len(held) else newest
     return newest
+
+
+def returning_to(state: State, app: App) -> dict[str, VolumeSnapshot]:
+    """Returns the snapshots from which the app's volumes are being restored, by the name of their volume."""
+    update, snapshots = app.update.running if app.update else None, state.table(VolumeSnapshot)
+    if update is None or not update.restore_data or update.phase not in (Phase.REVERTING, Phase.RESTORING):
+        return {}
+    named = ((each.name, snapshots.get((app.metadata.namespace, each.before))) for each in update.volumes)
+    return {name: snapshot for name, snapshot in named if snapshot is not None}
 
 
 def _newest(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:

@@ -12,10 +12,19 @@ from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.apps.updates import health, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.verdict import judge
+from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.volumes.core.checks import running_check
 from cloudless.coordinator.volumes.core.inventory import holders
-from cloudless.coordinator.volumes.core.snapshots import capture_obstacle, history_of
+from cloudless.coordinator.volumes.core.snapshots import (
+    READ_BACK_SCHEMA,
+    capture_obstacle,
+    flaw_of,
+    history_of,
+    repository_of,
+)
 from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.volumes.snapshots import starts
+from cloudless.coordinator.volumes.snapshots.checks import BeginSnapshotCheck, checker_of
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, TransferStep
 from cloudless.coordinator.workloads.core.stops import USER
 from cloudless.coordinator.workloads.core.waking import is_asleep
@@ -25,7 +34,7 @@ from cloudless.resources.app.updates import AppUpdateVolume
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.partial import damage_of
 from cloudless.resources.volume.transfer import TransferPhase
-from cloudless.resources.volumesnapshot.model import SnapshotPhase
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
 
 _RETRY_MS: Final = 2_000
 _RETRY_MS_MAX: Final = 600_000
@@ -120,14 +129,39 @@ def _keep(draft: Draft, held: AppUpdateVolume, volume: PersistentVolume) -> str:
             return capture_obstacle(draft.state, draft.namespace, held.name) or waiting
         if status.phase is SnapshotPhase.CAPTURING:
             return waiting
-        if status.phase is SnapshotPhase.READY and volume.status.epoch == held.epoch:
-            return ""
+        is_current = status.phase is SnapshotPhase.READY and volume.status.epoch == held.epoch
+        if is_current and (unverified := _verify(draft, snapshot)) is not None:
+            return unverified
         if status.phase is SnapshotPhase.FAILED and not _may_retry(draft, status.finished_at_ms):
             return f"the snapshot of the present data of volume {held.name} failed, and is retried: {status.message}"
         if status.phase is SnapshotPhase.FAILED or status.history == history_of(volume):
             draft.delete_snapshot(held.kept)  # the volume has all of it
         draft.change(retries=draft.update.retries + 1)
     draft.take_snapshot(held, volumes.KEPT)
+    return waiting
+
+
+def _verify(draft: Draft, kept: VolumeSnapshot) -> str | None:
+    """Has a node read all of the snapshot that becomes the only copy of the present data, because it shares chunks with
+    older ones that may have rotted. Returns what it waits for, an empty string if it is whole, and None if it must be
+    taken again. The data of a failed update is not worth that delay."""
+    state, name = draft.state, kept.metadata.name
+    if not draft.update.was_asked_to_return or schema_of_all(state) < READ_BACK_SCHEMA or not checker_of(state, kept):
+        return ""
+    repository = repository_of(state, kept)
+    check, waiting = repository.check, f"reads back snapshot {name}, which keeps the present data"
+    draft.deadlines.passed(draft.deadlines.now_ms + _RETRY_MS)  # a change of the repository marks no app
+    if check is not None and check.snapshot == name and check.urgent:
+        if check.node_id and running_check(state, repository):
+            return waiting
+        if not check.node_id and flaw_of(state, kept):
+            return None if _may_retry(draft, check.finished_at_ms) else f"snapshot {name} is damaged"
+        if not check.node_id and not check.failure:
+            return ""
+        if not _may_retry(draft, check.finished_at_ms):
+            return f"{check.failure}; it is retried"
+        draft.change(retries=draft.update.retries + 1)
+    draft.commands.append(BeginSnapshotCheck(draft.namespace, name, urgent=True))
     return waiting
 
 
@@ -151,14 +185,17 @@ def abandon(draft: Draft, why: str) -> None:
         draft.end(Phase.FAILED, f"update {update.number} was not verified, and the app keeps its new images: {why}")
         return
     is_unfinished = update.restore_data and not all(each.restored for each in update.volumes)
-    if is_unfinished:
+    has_earlier_revision = not update.restores or draft.app.current.created_at_ms >= update.started_at_ms
+    is_mixed = is_unfinished and (has_earlier_revision or any(each.restored for each in update.volumes))
+    if is_mixed:
         draft.stop(USER)
+    if is_unfinished:
         for each in update.volumes:
             if (volume := draft.volume(each.name)) and (it := undecided(volume)) and it.snapshot == each.before:
                 step = AdvanceVolumeTransfer(draft.namespace, each.name, it.id, it.phase, TransferStep.FAIL, "", why)
                 draft.commands.append(step)
     draft.start()
-    rest = "it stays stopped" if is_unfinished else "its health was not checked"
+    rest = "it stays stopped" if is_mixed else "its health was not checked"
     draft.end(Phase.FAILED, f"{_summary(draft)}; {rest}, because {why}")
 
 

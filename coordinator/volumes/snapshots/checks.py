@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -20,6 +20,7 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadli
 from cloudless.core.model import NodeState, Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.core.since import Since
 from cloudless.core.storage.volume_tasks import (
     CHECK_FEATURE,
     RestoreTest,
@@ -40,6 +41,7 @@ _DAMAGED: Final = "SnapshotCorrupt"
 class BeginSnapshotCheck(Command):
     namespace: str = ""
     snapshot: str = ""
+    urgent: Annotated[bool, Since(19)] = False
 
 
 def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
@@ -47,7 +49,7 @@ def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
     if schema_of_all(state) < CHECK_SCHEMA or not policy_of(state, volume).schedule:
         return
     latest = latest_snapshot(state, volume)
-    if latest is None or _checker(state, latest) != volume:
+    if latest is None or checker_of(state, latest) != volume:
         return
     repository = state.table(VolumeRepository)[volume.metadata.namespace, latest.status.repository]
     if is_damaged(repository):
@@ -63,12 +65,13 @@ def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
 
 def begin_check(t: Transition, command: BeginSnapshotCheck) -> ApplyResult:
     snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.snapshot))
-    return t.accepted("updated" if snapshot is not None and begin(t, snapshot, urgent=False) else "unchanged")
+    has_begun = snapshot is not None and begin(t, snapshot, urgent=command.urgent)
+    return t.accepted("updated" if has_begun else "unchanged")
 
 
 def begin(t: Transition, snapshot: VolumeSnapshot, *, urgent: bool) -> bool:
     """Returns whether a node can check it now."""
-    if (volume := _checker(t.state, snapshot)) is None:
+    if (volume := checker_of(t.state, snapshot)) is None:
         return False
     repository = t.state.table(VolumeRepository)[snapshot.metadata.namespace, snapshot.status.repository]
     check = replace(
@@ -126,7 +129,7 @@ def record_check(t: Transition, repository: VolumeRepository, status: VolumeTask
         captures.emit(t, snapshot, "snapshots_repaired", text, Severity.WARNING)
 
 
-def _checker(state: State, snapshot: VolumeSnapshot) -> PersistentVolume | None:
+def checker_of(state: State, snapshot: VolumeSnapshot) -> PersistentVolume | None:
     """The snapshot's own volume, if its node can check now. That node has the data already, so it may have the key."""
     volume = state.table(PersistentVolume).get((snapshot.metadata.namespace, snapshot.spec.volume))
     if volume is None or volume.deleting or volume.status.phase is not VolumePhase.READY or not is_usable(snapshot):

@@ -3,8 +3,9 @@ list in memory."""
 
 from __future__ import annotations
 
+import asyncio
 import re
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import aclosing, suppress
 from typing import Any, Final
 
@@ -15,7 +16,7 @@ from cloudless.api.v1 import session_pb2
 from cloudless.api.v1 import snapshot_files_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
-from cloudless.coordinator.rpc.backend import BaseHandlers
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
 from cloudless.coordinator.rpc.call import note_for_audit
 from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.channels import frames
@@ -25,11 +26,12 @@ from cloudless.coordinator.volumes.snapshots import key_holders, task_api
 from cloudless.coordinator.volumes.snapshots.leases import LEASE_MS, LeaseVolumeRepository
 from cloudless.core.model import NodeState
 from cloudless.core.storage.volume_tasks import FILES_FEATURE
-from cloudless.errors import Corrupt, FailedPrecondition, Internal, InvalidArgument, Unavailable
+from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, Internal, InvalidArgument, Unavailable
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
 PATH_BYTES_MAX: Final = 4096
 _PAGE_BYTES_MAX: Final = 2 * 2**20
+_LIST_S: Final = 120  # the list of the largest volume takes a while
 
 
 def reader_of(state: State, snapshot: VolumeSnapshot) -> str:
@@ -58,12 +60,20 @@ async def data_of(channel: Channel) -> AsyncIterator[bytes]:
                 await channel.send(session_pb2.ChannelResponse(received_bytes=total))
 
 
+def _note_snapshot(request: Any) -> None:
+    note_for_audit(namespace=namespace_or_default(request.namespace), resource=f"volumesnapshot/{request.name[:254]}")
+
+
 class SnapshotFiles(BaseHandlers):
     async def ListSnapshotFiles(
         self, request: pb.ListSnapshotFilesRequest, context: Any
     ) -> pb.ListSnapshotFilesResponse:
         if not re.fullmatch("[0-9]{0,9}", request.page_token):
             raise InvalidArgument("the page token is not from this listing", reason="BadPageToken")
+        _note_snapshot(request)
+        return await self.list(request)
+
+    async def list(self, request: pb.ListSnapshotFilesRequest) -> pb.ListSnapshotFilesResponse:
         page = b""
         try:
             async with aclosing(self._read(request, pb.SnapshotFilesOpen(list=request))) as pieces:
@@ -78,6 +88,7 @@ class SnapshotFiles(BaseHandlers):
     async def ReadSnapshotPath(
         self, request: pb.ReadSnapshotPathRequest, context: Any
     ) -> AsyncIterator[pb.ReadSnapshotPathResponse]:
+        _note_snapshot(request)
         async with aclosing(self._read(request, pb.SnapshotFilesOpen(read=request))) as pieces:
             async for data in pieces:
                 yield pb.ReadSnapshotPathResponse(data=data)
@@ -86,7 +97,6 @@ class SnapshotFiles(BaseHandlers):
         if len(request.path.encode()) > PATH_BYTES_MAX or "\0" in request.path:
             raise InvalidArgument(f"a path may have {PATH_BYTES_MAX} bytes, and no NUL", reason="BadPath")
         backend, namespace, name = self._backend, namespace_or_default(request.namespace), request.name[:254]
-        note_for_audit(namespace=namespace, resource=f"volumesnapshot/{name}")
         snapshot = ready_snapshot(backend.state, namespace, name)
         node_id, key = reader_of(backend.state, snapshot), (namespace, snapshot.status.repository)
         repository = backend.state.table(VolumeRepository)[key]
@@ -110,7 +120,29 @@ class SnapshotFiles(BaseHandlers):
             return
         if repository.reader != node_id or not 0 <= now_ms - repository.leased_at_ms < LEASE_MS // 2:
             await self._backend.write(
-                LeaseVolumeRepository(*REPOSITORIES.key(repository), node_id), suffix=f"/{now_ms}"
+                LeaseVolumeRepository(*REPOSITORIES.key(repository), node_id), suffix=f"/{key[1]}/{now_ms}"
+            )
+
+
+async def require_readable(backend: Backend, namespace: str, snapshots: Iterable[str]) -> None:
+    """Lets a node read the file list of each snapshot, before an app is stopped to be restored from them. Raises
+    FailedPrecondition (RestoreImpossible). A snapshot that no node can list passes, because older agents list none."""
+    for name in snapshots:
+        request = pb.ListSnapshotFilesRequest(namespace=namespace, name=name, path="/")
+        try:
+            async with asyncio.timeout(_LIST_S):
+                await SnapshotFiles(backend).list(request)
+        except TimeoutError:
+            why = "its storage does not answer"
+        except CloudlessError as error:
+            why = "" if error.reason == "NoReader" else error.message
+        else:
+            why = ""
+        if why:
+            raise FailedPrecondition(
+                f"snapshot {name} cannot be read, so nothing was changed: {why}",
+                reason="RestoreImpossible",
+                remedy="try again when its storage answers, or choose another with `cloudlessctl app restore-points`",
             )
 
 

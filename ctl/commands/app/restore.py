@@ -21,7 +21,7 @@ from cloudless.ctl.output.times import age, instant, instant_and_age, local_time
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.resources.app.restore_point import IN_FABRIC, OFFSITE
 
-_CHECK_MS: Final = 45_000  # the coordinator waits for the nodes' reports on their images and data
+_CHECK_MS: Final = 600_000  # the coordinator has each snapshot read, and waits for the nodes' reports
 _STORED: Final = {OFFSITE: "off-site", IN_FABRIC: "in the fabric"}
 _HEADINGS: Final = ("ID", "TAKEN", "AGE", "REVISION", "VOLUMES", "SIZE", "STORED", "TESTED")
 

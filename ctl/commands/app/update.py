@@ -30,6 +30,7 @@ _RestoreData = Annotated[
         "--restore-data/--no-restore-data", help="If an update fails, also return the volumes to their snapshots."
     ),
 ]
+_READ_MS: Final = 600_000  # the coordinator has each snapshot read before an undo
 _CHECK_MS: Final = 45_000  # the coordinator waits for the registries, and for the nodes' reports on their data
 
 
@@ -103,7 +104,7 @@ def undo(app: App, request: pb.UndoAppUpdateRequest, *, yes: bool, timeout_ms: i
     name, dry_run = request.name, request.dry_run
     confirmed = yes and not dry_run
     request.dry_run = not confirmed
-    answer = rpc.UndoAppUpdate(app.client, request, timeout_ms=_CHECK_MS)
+    answer = rpc.UndoAppUpdate(app.client, request, timeout_ms=_READ_MS if confirmed else _CHECK_MS)
     begun = answer.update
     if confirmed:
         conclude(app, name, begun, (pb.APP_UPDATE_PHASE_ROLLED_BACK,), timeout_ms=timeout_ms, format=format)

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import itertools
-from typing import Annotated
+from dataclasses import replace
+from datetime import datetime
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -16,8 +19,14 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.cells import rough_bytes
-from cloudless.errors import Corrupt
+from cloudless.errors import Corrupt, NotFound
 from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.backups.control_plane.remote import Destination
+    from cloudless.backups.control_plane.target_copies import Copy
+    from cloudless.backups.repository.catalog import Stored
+    from cloudless.backups.repository.verification import Verdict
 
 
 @command("verify")
@@ -36,15 +45,15 @@ def verify(
     """Check that the snapshots in an external S3 bucket can be restored. It needs no fabric.
 
     It downloads and authenticates all their data. It names the damaged files, and then exits with status 1. SNAPSHOT is
-    an ID or a name, or volume/NAME for all snapshots of that volume. Without it, every snapshot is checked. An app is
-    checked with the snapshots of its restore points, and fails if the newest lacks one.
+    an ID or a name, or volume/NAME for all snapshots of that volume. Without it, every snapshot is checked, and the
+    control plane. An app is checked with the snapshots of its restore points, and fails if the newest lacks one.
 
     \b
     cloudlessctl backup verify s3://backups --endpoint https://s3.example.com --credentials-file s3.env
     """
     at = external.destination(url, endpoint, credentials_file, region, ca_file)
     with external.snapshots(app, at, include_deleted=include_deleted) as found, Progress(app) as line:
-        from cloudless.backups.repository import catalog, points
+        from cloudless.backups.repository import catalog
         from cloudless.backups.repository.verification import Verdict, Verifier
 
         def show(number: int, done_bytes: int, total_bytes: int) -> None:
@@ -64,22 +73,19 @@ def verify(
                     app.note(f"note: snapshot {each.id} was deleted meanwhile")
                 else:
                     results.append((each, verdict))
-        is_exact = bool(snapshot) and "/" not in snapshot
-        newest = [each for each in catalog.latest_of_histories(named) if is_exact or not each.about.inactive]
-        verdicts = {(each.reference.id, each.reference.root): verdict for each, verdict in results}
-        for index, (each, verdict) in enumerate(results):
-            if each.about.kind == "app" and not verdict.problem:
-                bad = [part.volume for part in each.parts if verdicts.get((part.id, part.root), Verdict()).problem]
-                # The snapshots of an older copy expire before it does.
-                missing = points.lacking(found, each, is_exact=is_exact) if each in newest else []
-                problems = [f"the snapshot of volume {name} is damaged" for name in bad]
-                problems += [f"the bucket lacks its snapshot of volume {name}" for name in missing]
-                results[index] = each, Verdict("; ".join(problems))
-    values = (external.data(each) | {"problem": why, "damagedFiles": list(files)} for each, (why, files) in results)
-    rows = [
-        (each.id, each.source or "-", each.about.name or "-", instant(each.about.taken_at_ms), verdict.problem or "ok")
-        for each, verdict in results
+        lacks = _judge_points(found, named, results, is_exact=bool(snapshot) and "/" not in snapshot)
+        planes = [] if snapshot else _control_plane(at, include_deleted=include_deleted)
+    values = [
+        external.data(each) | {"problem": why, "damagedFiles": list(files), "lacksVolumes": lacks.get(each.id, [])}
+        for each, (why, files) in results
     ]
+    rows = []
+    for each, verdict in results:
+        result = f"ok, but without the data of {listed(lacks[each.id])}" if lacks.get(each.id) else "ok"
+        taken = instant(each.about.taken_at_ms)
+        rows.append((each.id, each.source or "-", each.about.name or "-", taken, verdict.problem or result))
+    if format == "table":
+        rows += [("-", "control plane", f"entry {copy.entry}", _instant(copy), why or "ok") for copy, why in planes]
     formats.print_list(app, format, values, ("ID", "SOURCE", "NAME", "TAKEN", "RESULT"), rows)
     if format == "table":
         touched: dict[tuple[str, str], list[str]] = {}
@@ -97,3 +103,53 @@ def verify(
         )
     if not results:
         raise Corrupt("every snapshot was deleted during the check", reason="SnapshotNotFound", remedy="run it again")
+    if bad := [(copy, why) for copy, why in planes if why]:
+        raise Corrupt(
+            f"{len(bad)} of {len(planes)} copies of the control plane are damaged or have another password; "
+            f"{bad[-1][0].name}: {bad[-1][1]}",
+            reason="BackupDamaged",
+            remedy="run `cloudlessctl backup target --wait` for a new copy, and delete those that you no longer need",
+        )
+
+
+def _judge_points(
+    found: list[Stored], named: list[Stored], results: list[tuple[Stored, Verdict]], *, is_exact: bool
+) -> dict[str, list[str]]:
+    """Gives each copy of an app the verdict of its snapshots. Returns the volumes that each copy lacks, by its id. That
+    fails only the newest, because the snapshots of an older copy expire before it does."""
+    from cloudless.backups.repository import catalog, points
+    from cloudless.backups.repository.verification import Verdict
+
+    newest = [each for each in catalog.latest_of_histories(named) if is_exact or not each.about.inactive]
+    failed, lacks = {tuple(each.reference) for each, verdict in results if verdict.problem}, {}
+    for index, (each, verdict) in enumerate(results):
+        if each.about.kind == "app" and not verdict.problem:
+            bad = [part.volume for part in each.parts if (part.id, part.root) in failed]
+            lacks[each.id] = points.lacking(found, each, is_exact=is_exact or each not in newest)
+            problems = [f"its snapshot of volume {name} cannot be restored in full" for name in bad]
+            problems += [f"the bucket lacks its snapshot of volume {name}" for name in lacks[each.id] if each in newest]
+            results[index] = each, Verdict("; ".join(problems))
+    return lacks
+
+
+def _control_plane(at: Destination, *, include_deleted: bool) -> list[tuple[Copy, str]]:
+    """Returns each copy of a control plane, with why it cannot be read."""
+    from cloudless.backups.control_plane import remote, target_copies
+    from cloudless.s3.versions import open_directory
+
+    results = []
+    with contextlib.closing(open_directory(replace(at.location, first_versions=include_deleted))) as objects:
+        for copy in target_copies.listed(objects):
+            try:
+                for _ in remote.decrypt(objects.download(copy.name), at.password):
+                    pass
+                results.append((copy, ""))
+            except Corrupt as error:
+                results.append((copy, error.message))
+            except NotFound:  # the fabric has replaced it meanwhile
+                continue
+    return results
+
+
+def _instant(copy: Copy) -> str:
+    return instant(int(datetime.fromisoformat(copy.time).timestamp() * 1000))

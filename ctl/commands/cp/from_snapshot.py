@@ -12,7 +12,7 @@ from cloudless.api.v1 import snapshot_files_pb2 as pb
 from cloudless.archive.tarstream import last_name
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.cp import transfer
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, Corrupt
 
 
 class _Reading:
@@ -45,7 +45,14 @@ class _Reading:
 def download(app: App, source: transfer.Place, to: str) -> int:
     """Returns the exit code. Raises CloudlessError."""
     reading = _Reading(app, source, exact=to == transfer.STREAM)
-    code = transfer.receive(app, source[1], to, reading.receive)
+    try:
+        code = transfer.receive(app, source[1], to, reading.receive)
+    except CloudlessError as error:
+        # A damaged file comes under another name than the one that was asked for.
+        if error.reason != "BadArchive" or ".damaged" not in error.message:
+            raise
+        remedy = "try another snapshot, or copy its directory, which gives the readable parts as NAME.damaged"
+        raise Corrupt(f"{source[1]} is damaged in this snapshot", reason="FilesDamaged", remedy=remedy) from None
     if reading.error is not None:
         raise reading.error
     return code

@@ -51,6 +51,8 @@ def next_steps(update: pb.AppUpdate, name: str, namespace: str) -> Iterator[str]
         yield f"to see why it failed: cloudlessctl logs {update.replica}{scope}"
     if update.restores and not all(each.restored for each in update.volumes):
         yield f"to try again: cloudlessctl app restore {name} {update.restores}{scope}"
+        yield f"to choose another point: cloudlessctl app restore-points {name}{scope}"
+        yield "to start it on the data that it has now, deploy it again"
     elif not all(each.restored for each in update.volumes):
         yield f"to return to the old images and data: cloudlessctl app rollback {name} --restore-data{scope}"
     if update.phase == pb.APP_UPDATE_PHASE_SUCCEEDED:

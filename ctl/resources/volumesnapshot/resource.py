@@ -25,7 +25,8 @@ STUB: Final = Stub(registered("VolumeSnapshot"))
 def phase(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
     if snapshot.deleting:
         return "Deleting"
-    return "Lost" if snapshot.status.message.startswith("lost:") else field_word(snapshot.status, "phase")
+    flaw = snapshot.status.message.partition(":")[0]
+    return flaw.capitalize() if flaw in ("lost", "damaged") else field_word(snapshot.status, "phase")
 
 
 def taken_at_ms(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> int:

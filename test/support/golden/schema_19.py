@@ -15,6 +15,7 @@ from cloudless.coordinator.network.certificates.state import PutHostCertificate
 from cloudless.coordinator.people.accounts.state import CloseAccount, InviteUser
 from cloudless.coordinator.people.second_factors import state as factors
 from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.volumes.snapshots.checks import BeginSnapshotCheck
 from cloudless.core import model as m
 from cloudless.core import spec as s
 from cloudless.core.access.certificate import ACME, LETS_ENCRYPT, HostCertificate
@@ -88,3 +89,4 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield admin, AdvanceAppUpdate("shop", "site", 10**6, routed)
     yield admin, AdvanceAppUpdate("shop", "site", 10**6, AppUpdateState((AppUpdate(2, restores="5f" * 6),)))
     yield from offsite_cover.commands()
+    yield admin, BeginSnapshotCheck("shop", "absent", urgent=True)

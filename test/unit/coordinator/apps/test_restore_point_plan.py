@@ -3,6 +3,7 @@
 import pytest
 
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.offsite import backups
 from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
 from cloudless.coordinator.apps.restore_points import choice, plan
 from cloudless.coordinator.core.commands import AnnounceCoordinator, PutWorkload
@@ -95,7 +96,10 @@ def test_a_restored_volume_gets_a_snapshot_at_once_so_that_the_newest_in_the_buc
     shop.snapshot("rows", "ruined")
     shop.advance(1000)
     shop.ask(TransferKind.RESTORE, "rows", snapshot="good")
-    count = len(shop.snapshots())
+    count, app = len(shop.snapshots()), shop.state.table(App)[NAMESPACE, "shop"]
+    assert [each.newest_id for each in backups.snapshots_of(shop.state, app)][-1] >= shop.snapshots()[
+        "ruined"
+    ].status.id
     newest = max((each.status for each in shop.snapshots().values() if each.spec.volume == "rows"), key=lambda s: s.id)
     assert shop.stored[newest.repository, newest.id] == "good"
     shop.advance(1000)

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from typing import Any, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import app_update_pb2
 from cloudless.api.v1 import restore_point_pb2 as pb
 from cloudless.api.v1.convert import fill, to_proto
+from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core.history import find_app, require_no_update
 from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.apps.definitions.applying import ALONE
 from cloudless.coordinator.apps.definitions.rollback import Reach, return_to, stage_undo
+from cloudless.coordinator.apps.offsite.read_back import Reader, read_back
 from cloudless.coordinator.apps.restore_points import choice
 from cloudless.coordinator.apps.updates import starting, volumes
 from cloudless.coordinator.apps.updates.draft import Draft
@@ -23,6 +27,9 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.review import report
 from cloudless.coordinator.rpc.staging import Stage, transact
+from cloudless.coordinator.volumes.core.restore_points import snapshot_of
+from cloudless.coordinator.volumes.core.snapshots import repository_of
+from cloudless.coordinator.volumes.snapshots.files_api import require_readable
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition
@@ -30,6 +37,8 @@ from cloudless.resources.app.model import App
 from cloudless.resources.app.restore_point import RestorePoint
 from cloudless.resources.app.updates import AppUpdate, AppUpdateVolume
 from cloudless.resources.volume.model import PersistentVolume
+
+_READ_BACK_S: Final = 20
 
 
 class RestorePoints(BaseHandlers):
@@ -45,6 +54,8 @@ class RestorePoints(BaseHandlers):
 
     async def RestoreApp(self, request: pb.RestoreAppRequest, context: Any) -> pb.RestoreAppResponse:
         response, actor = pb.RestoreAppResponse(), current().caller.actor
+        if not self._backend.remembers():
+            await self._read_back(request)
 
         async def write(stage: Stage) -> None:
             app = _app_of(stage.state, request)
@@ -64,12 +75,28 @@ class RestorePoints(BaseHandlers):
             response.point.CopyFrom(_rendered(stage.state, app, point))
             response.warnings.extend((*warnings, *choice.newer_secrets(stage.state, app, point)))
             await stage_undo(stage, app, lambda draft: _begin(draft, point, actor=actor))
+            if not request.dry_run:
+                parts = choice.restored_parts(stage.state, app, point)
+                await require_readable(self._backend, app.metadata.namespace, (part.snapshot for part in parts))
 
         _, state = await transact(self._backend, write, dry_run=request.dry_run, alone=ALONE)
         stored = _app_of(state, request).update
         for update in [each for each in stored.updates if each.restores][-1:] if stored else ():
             response.update.CopyFrom(to_proto(update, app_update_pb2.AppUpdate))
         return response
+
+    async def _read_back(self, request: pb.RestoreAppRequest) -> None:
+        """The app stops for a restore, so the choice must not rest on what the bucket had 10 minutes ago."""
+        await self._backend.store.read_barrier()
+        state = self._backend.state
+        app = _app_of(state, request)
+        parts = (part for point in choice.listed(state, app) for part in point.volumes)
+        snapshots = filter(None, (snapshot_of(state, app.metadata.namespace, part) for part in parts))
+        external = {each.status.repository for each in snapshots if repository_of(state, each).destination}
+        with contextlib.suppress(TimeoutError):  # `require_readable` refuses if the chosen point needs that bucket
+            async with asyncio.timeout(_READ_BACK_S):
+                if external:
+                    await read_back(self._backend, Reader(Envelope.of(self._backend.keyring), only=external))
 
 
 def _app_of(state: State, request: Any) -> App:
