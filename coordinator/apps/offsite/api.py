@@ -208,9 +208,7 @@ class Offsite(BaseHandlers):
             present = resources_in(app.metadata.namespace)
             with contextlib.suppress(FailedPrecondition, Corrupt):  # the next attempt to copy it reports that
                 is_down = backups.is_down(app, present)
-                return (
-                    is_down or backups.digest_of(backups.backup_of(state, envelope, app, present), key) == saved.digest
-                )
+                return is_down or backups.matches(backups.backup_of(state, envelope, app, present), saved.digest, key)
             return False
 
         return coverage.of(state, target, is_current)

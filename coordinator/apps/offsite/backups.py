@@ -112,6 +112,19 @@ def digest_of(backup: pb.AppBackup, key: bytes) -> str:
     return f"{digest}.{data_digest(backup.snapshots)}"
 
 
+def matches(backup: pb.AppBackup, digest: str, key: bytes) -> bool:
+    """Returns whether the copy with this digest is current. One of release 0.3 is judged by the fields that it has."""
+    if "." in digest:
+        return digest_of(backup, key) == digest
+    earlier = pb.AppBackup()
+    earlier.CopyFrom(backup)
+    for field in ("schedules", "default_protection", "location"):
+        earlier.ClearField(field)
+    for volume in earlier.volumes:
+        volume.ClearField("size_bytes")
+    return digest_of(earlier, key).partition(".")[0] == digest
+
+
 def data_digest(snapshots: Iterable[pb.AppBackupSnapshot]) -> str:
     return hashlib.sha256(repr([(each.volume, each.id, each.newest_id) for each in snapshots]).encode()).hexdigest()[
         :16
