@@ -239,6 +239,7 @@ class AppSaving(LeaderLoop):
         super().__init__(backend.store, "offsite-apps", period_s=PERIOD_S)
         self._store, self._envelope = backend.store, Envelope.of(backend.keyring)
         self._keyring = backend.keyring
+        self._seen_state: State | None = None
         self._seen: object = None
         self._seen_data: object = None
         self._seen_at_ms = self._read_back_at_ms = 0
@@ -251,12 +252,15 @@ class AppSaving(LeaderLoop):
         target, saved = protection_of(state).offsite, protection_of(state).saved_apps
         if target is None and not len(state.table(VolumeSnapshot)) + len(state.table(RestorePoint)):
             return
-        inputs, data = _inputs(state), _data_inputs(state)
+        inputs, data = self._seen, self._seen_data
+        if state is not self._seen_state:  # in a thread, because this reads every snapshot
+            inputs, data = await work_pool.run(ACTOR, lambda: (_inputs(state), _data_inputs(state)))
         reads_back = not 0 <= now_ms - self._read_back_at_ms < _RECHECK_MS
         retries = any(each.failure for each in saved) and not 0 <= now_ms - self._seen_at_ms < RETRY_MS
         is_set_again = any(not (each.digest or each.failure) for each in saved)
         compares = inputs != self._seen or reads_back or retries or is_set_again
         if not compares and data == self._seen_data:
+            self._seen_state = state
             return
         digest_key = self._keyring.derive(backups.DIGEST_PURPOSE)
         work = functools.partial(
@@ -265,7 +269,7 @@ class AppSaving(LeaderLoop):
         commands = await (in_daemon_thread(work) if target else work_pool.run(ACTOR, work))
         for command in commands:
             await self._store.propose(command, actor=ACTOR, term=term)
-        self._seen, self._seen_data = inputs, data
+        self._seen_state, self._seen, self._seen_data = state, inputs, data
         if compares:
             self._seen_at_ms = now_ms
         if reads_back:
