@@ -117,12 +117,23 @@ def test_a_restore_opens_no_port_unasked_and_can_leave_the_revision(diary):
     assert diary.seen() == ("closed", "good", "good")
 
 
+def test_an_app_does_not_stop_for_a_restore_that_could_not_keep_its_present_data(diary, monkeypatch):
+    diary.deploy("first")
+    diary.write("good")
+    diary.deploy("second")
+    running, snapshots = diary.stage.containers(), diary.ctl("get", "volumesnapshots", "-o", "name").said
+    monkeypatch.setattr(volume_tasks, "_FAILURES", 1.0)
+    assert "cannot be kept as a snapshot" in diary.ctl("app", "restore", "diary", diary.points()[0]["id"], "--yes").said
+    diary.stage.pause(10)
+    assert (diary.stage.containers(), diary.ctl("get", "volumesnapshots", "-o", "name").said) == (running, snapshots)
+
+
 def test_a_cancelled_restore_that_has_changed_nothing_starts_the_app_again(diary, monkeypatch):
     diary.deploy("first")
     diary.write("good")
     diary.write("later", snapshot=False)
-    monkeypatch.setattr(volume_tasks, "_FAILURES", 1.0)
     assert diary.ctl("app", "restore", "diary", "--yes", "--no-wait").ok
+    monkeypatch.setattr(volume_tasks, "_FAILURES", 1.0)
     diary.stage.pause(60)
     assert diary.problems() == ["UpdateWaiting"]
     diary.ctl("app", "update", "diary", "--cancel")

@@ -13,6 +13,7 @@ from cloudless.coordinator.apps.definitions.rollback import Reach, undo_revision
 from cloudless.coordinator.apps.updates import advancing, starting, volumes
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.images import NodeImages
+from cloudless.coordinator.apps.updates.restore_checks import require_restorable
 from cloudless.coordinator.core.commands import Command, NoOp
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
@@ -21,11 +22,11 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage, transact
-from cloudless.coordinator.volumes.snapshots.files_api import require_readable
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.errors import Conflict, FailedPrecondition
+from cloudless.resources.app.updates import AppUpdateState
 
 
 class Updates(BaseHandlers):
@@ -68,7 +69,7 @@ class Updates(BaseHandlers):
             if not request.erase_data:
                 await NodeImages(self._backend).refuse_erasure(list(draft.records.values()))
             if not request.dry_run:
-                await require_readable(self._backend, draft.namespace, (each.before for each in draft.update.volumes))
+                await require_restorable(self._backend, draft.namespace, draft.update.volumes)
                 draft = await self._write(request, lambda draft: starting.begin_undo(draft, actor=actor))
         outside = volumes.unprotected(draft.state, draft.app, (each.name for each in draft.update.volumes))
         return pb.UndoAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate), unprotected=outside)
@@ -76,18 +77,20 @@ class Updates(BaseHandlers):
     async def _undo_revision(self, request: pb.UndoAppUpdateRequest, before: Draft, number: int) -> Draft:
         key, actor = (before.namespace, before.name), current().caller.actor
 
-        async def write(stage: Stage) -> None:
+        async def write(stage: Stage) -> AppUpdateState | None:
             if not request.erase_data:
                 await NodeImages(self._backend).refuse_erasure(list(before.records.values()))
             app, cause = find_app(stage.state, *key), f"{actor} undid revision {number}"
             await undo_revision(
                 stage, app, number, actor=actor, cause=cause, erase_data=request.erase_data, reach=Reach.of(request)
             )
-            stored = find_app(stage.state, *key).update
-            if stored is not None and not request.dry_run:
-                await require_readable(self._backend, key[0], (each.before for each in stored.updates[-1].volumes))
+            return find_app(stage.state, *key).update
 
-        _, state = await transact(self._backend, write, dry_run=request.dry_run, alone=ALONE)
+        planned, state = await transact(self._backend, write, dry_run=True, alone=ALONE)
+        if not request.dry_run:
+            if planned is not None:  # otherwise this is the retry of a call that has committed
+                await require_restorable(self._backend, key[0], planned.updates[-1].volumes)
+            _, state = await transact(self._backend, write, dry_run=False, alone=ALONE)
         return Draft(state, find_app(state, *key), index=before.index, deadlines=before.deadlines)
 
     async def CancelAppUpdate(self, request: pb.CancelAppUpdateRequest, context: Any) -> pb.CancelAppUpdateResponse:

@@ -20,6 +20,7 @@ from cloudless.coordinator.apps.restore_points import choice
 from cloudless.coordinator.apps.updates import starting, volumes
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.images import NodeImages
+from cloudless.coordinator.apps.updates.restore_checks import require_restorable
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate, view
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
@@ -29,7 +30,6 @@ from cloudless.coordinator.rpc.review import report
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.coordinator.volumes.core.restore_points import snapshot_of
 from cloudless.coordinator.volumes.core.snapshots import repository_of
-from cloudless.coordinator.volumes.snapshots.files_api import require_readable
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition
@@ -75,11 +75,14 @@ class RestorePoints(BaseHandlers):
             response.point.CopyFrom(_rendered(stage.state, app, point))
             response.warnings.extend((*warnings, *choice.newer_secrets(stage.state, app, point)))
             await stage_undo(stage, app, lambda draft: _begin(draft, point, actor=actor))
-            if not request.dry_run:
-                parts = choice.restored_parts(stage.state, app, point)
-                await require_readable(self._backend, app.metadata.namespace, (part.snapshot for part in parts))
 
-        _, state = await transact(self._backend, write, dry_run=request.dry_run, alone=ALONE)
+        _, state = await transact(self._backend, write, dry_run=True, alone=ALONE)
+        if not request.dry_run:
+            if response.HasField("point"):  # otherwise this is the retry of a call that has committed
+                request.id, app = response.point.id, _app_of(state, request)
+                assert app.update is not None, "the dry run has begun one"
+                await require_restorable(self._backend, app.metadata.namespace, app.update.updates[-1].volumes)
+            _, state = await transact(self._backend, write, dry_run=False, alone=ALONE)
         stored = _app_of(state, request).update
         for update in [each for each in stored.updates if each.restores][-1:] if stored else ():
             response.update.CopyFrom(to_proto(update, app_update_pb2.AppUpdate))

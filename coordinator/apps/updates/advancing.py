@@ -20,7 +20,7 @@ from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase
 
 _UNCHANGED: Final = (Phase.PULLING, Phase.COPYING, Phase.STOPPING, Phase.SNAPSHOTTING)  # neither images nor data
-_ONLY_WHILE_RUNNING: Final = ("PauseExceeded", "HookFailed", "VolumeFull", "NodeDiskFull")  # causes of failed snapshots
+ONLY_WHILE_RUNNING: Final = ("PauseExceeded", "HookFailed", "VolumeFull", "NodeDiskFull")  # causes of failed snapshots
 
 
 def advance(draft: Draft, *, pull_problems: Mapping[str, str] | None, leading_since_ms: int) -> None:
@@ -122,7 +122,7 @@ def _awaited(draft: Draft, purpose: str) -> tuple[bool, str]:
         if (snapshot := draft.snapshot(getattr(each, purpose))) is None:
             return False, f"the snapshot of volume {each.name} was deleted"
         status = snapshot.status
-        is_harmless = purpose == volumes.COPY and not each.shared and status.reason in _ONLY_WHILE_RUNNING
+        is_harmless = purpose == volumes.COPY and not each.shared and status.reason in ONLY_WHILE_RUNNING
         if status.phase is SnapshotPhase.FAILED and not is_harmless:
             return False, f"the snapshot of volume {each.name} failed: {status.message}"
         if status.phase is SnapshotPhase.PENDING and draft.is_overdue():

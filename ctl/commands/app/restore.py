@@ -68,7 +68,9 @@ def restore(
     data_only: Annotated[bool, typer.Option("--data-only", help="The app keeps its present revision.")] = False,
     yes: Annotated[bool, typer.Option("-y", "--yes", help="Confirm the restore.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only report what would change.")] = False,
-    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the app runs again.")] = True,
+    wait: Annotated[
+        bool, typer.Option("--wait/--no-wait", help="Wait until the app has been healthy for a while.")
+    ] = True,
     timeout: options.Timeout = "48h",
     erase_data: options.EraseData = False,
     allow_wider: options.AllowWider = False,
@@ -119,6 +121,7 @@ def restore(
         )
         raise usage(what, "add --yes to confirm")
     request.id, request.dry_run = chosen.id, False
+    app.note("checking that the point can be read, and that the present data can be kept")
     begun = rpc.RestoreApp(app.client, request, timeout_ms=_CHECK_MS).update
     wanted = (app_update_pb2.APP_UPDATE_PHASE_ROLLED_BACK,)
     conclude(app, name, begun, wanted, timeout_ms=timeout_ms if wait else 0, format=format)
