@@ -44,6 +44,7 @@ MUTANTS = {
     ),
     "a missing pack goes unnoticed": ("backups.repository.read_back:Reading._read", 'min(missing, default="")', '""'),
 }
+FIRST_SEEDS = (1, 13, 32)  # each finds some of them
 
 
 @pytest.fixture
@@ -79,7 +80,7 @@ def test_a_random_sequence_finds_a_missing_protection(name, tmp_path_factory):
         mutants.applied(mutants.Mutant(name, function, ((old, new),))),
         pytest.raises(SequenceFailed, match=r"Data|Truth"),
     ):
-        any(not sequence.run(tmp_path_factory.mktemp("disks"), seed) for seed in range(100))
+        any(not sequence.run(tmp_path_factory.mktemp("disks"), seed) for seed in (*FIRST_SEEDS, *range(100)))
 
 
 def test_the_weekly_scrub_finds_damage_and_retention_keeps_the_good_version_until_a_repair(model):
