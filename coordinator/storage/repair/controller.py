@@ -18,6 +18,7 @@ from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.storage.core.object_store import ledger_of
 from cloudless.coordinator.storage.repair import metrics, planning, queries
 from cloudless.coordinator.storage.repair.fleet import INDEX_BYTES, Availability, Fleet, basis_of, fleet_of
 from cloudless.coordinator.storage.repair.planning import Copy, Plan
@@ -112,6 +113,7 @@ class _RepairTerm:
         self._again_s = math.inf  # when to survey although nothing changed
         self._idle_surveys = 0  # in a row, with no work or change in between
         self._worked = False  # since the last survey
+        self._ledger_at_loss: object = None  # of the last survey, if that found lost chunks
 
     async def step(self) -> None:
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
@@ -124,7 +126,7 @@ class _RepairTerm:
         batches = self._store.snapshot.state.table(RepairBatch)
         if not self._queue:
             await asyncio.sleep(TICK_S)
-            if basis == self._basis and not self._worked:
+            if not self._is_outdated(basis):
                 await until(self._store, lambda: self._store.snapshot.state is not state, self._quiet_s(state, fleet))
         elif await self._dispatch():
             await asyncio.sleep(0.01)
@@ -155,12 +157,17 @@ class _RepairTerm:
         if record.garbage and due and not record.suspended(snapshot.index):
             await self._propose(BeginSweep(record.mark))
 
+    def _is_outdated(self, basis: bytes) -> bool:
+        """Deleting an object leaves the basis as it is, but may end a loss."""
+        written = self._ledger_at_loss not in (None, ledger_of(self._store.snapshot.state))
+        return basis != self._basis or self._worked or written
+
     def _survey_due(self, basis: bytes) -> bool:
         rested_s = self._now_s() - self._surveyed_s
         only_writes = basis[:-INDEX_BYTES] == self._basis[:-INDEX_BYTES]
         if not only_writes or (self._worked and not self._queue):
             return rested_s >= self._rest_s
-        if basis != self._basis or self._worked:
+        if self._is_outdated(basis):
             return rested_s >= max(TICK_S, _WRITE_REST_FACTOR * self._rest_s)
         return not self._queue and self._now_s() >= self._again_s
 
@@ -172,7 +179,7 @@ class _RepairTerm:
 
         def read(after: bytes, view: View) -> tuple[list[Copy], bytes | None]:
             chunks, last = queries.page(view, after)
-            return survey.add(chunks), last
+            return survey.add(chunks, partial(queries.live_references, view)), last
 
         after: bytes | None = b""
         complete, routine = True, basis[:-INDEX_BYTES] == self._basis[:-INDEX_BYTES] and not self._worked
@@ -189,6 +196,7 @@ class _RepairTerm:
         self._idle_surveys = 0 if self._worked or basis != self._basis else self._idle_surveys + 1
         retry_s = exponential_delay(self._idle_surveys, first=_RETRY_S_MIN, limit=_RETRY_S_MAX)
         self._basis, self._worked = basis, False
+        self._ledger_at_loss = ledger_of(state) if any(each.lost for each in health.buckets) else None
         self._surveyed_s, self._rest_s = self._now_s(), survey.chunks / _CHUNKS_PER_REST_S
         self._again_s = self._surveyed_s + retry_s + self._rest_s if self._queue or not complete else math.inf
 

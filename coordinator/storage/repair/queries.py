@@ -47,6 +47,16 @@ def chunks(view: View, names: Sequence[bytes]) -> dict[bytes, Chunk]:
     return found
 
 
+def live_references(view: View, first: bytes, last: bytes) -> set[tuple[bytes, int]]:
+    """Returns each chunk of a range with each bucket that refers to it from outside the trash."""
+    statement = (
+        "SELECT DISTINCT e.chunk, e.bucket FROM object_extents e LEFT JOIN object_trash t "
+        "ON t.bucket = e.bucket AND t.data = e.data AND e.part BETWEEN t.first_part AND t.last_part "
+        "WHERE e.chunk BETWEEN ? AND ? AND t.entry IS NULL"
+    )
+    return {(chunk, bucket) for chunk, bucket in view.query(statement, (first, last))}
+
+
 def held_names(view: View, node_id: str, first: bytes, last: bytes, *, disk_index: int, limit: int) -> list[bytes]:
     """The first names in a range, in order, that the node should have on its present disk."""
     statement = (

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Container, Hashable, Iterable
+from dataclasses import dataclass, replace
 from typing import Final
 
 from cloudless.coordinator.storage.repair import planning
@@ -44,22 +44,35 @@ class Survey:
         self._waiting: Counter[str] = Counter()
         self.chunks = 0
 
-    def add(self, chunks: Iterable[Chunk]) -> list[Copy]:
-        """Returns the copies of the chunks to which nothing refers."""
+    def add(self, chunks: Iterable[Chunk], live: Callable[[bytes, bytes], Container[tuple[bytes, int]]]) -> list[Copy]:
+        """Returns the copies of the chunks to which nothing refers. `live` is `queries.live_references`: a chunk that
+        no node has is no loss to a bucket in which only deleted data uses it."""
         unreferenced: list[Copy] = []
+        lost: list[Chunk] = []
         for chunk in chunks:
             self.chunks += 1
             if not chunk.buckets:
                 unreferenced += chunk.copies
             elif (group := self._group_of(chunk)) is not None:
-                group.chunks += 1
-                if group.plan.work:
-                    self._pending.append((group.priority, chunk.name))
+                if group.survives < 0 and planning.survives(group.copies) < 0:
+                    lost.append(chunk)
+                else:
+                    self._join(group, chunk)
+        used = live(min(each.name for each in lost), max(each.name for each in lost)) if lost else ()
+        for chunk in lost:
+            buckets = [uid for uid in chunk.buckets if (chunk.name, uid) in used]
+            if buckets and (group := self._group_of(replace(chunk, buckets=buckets))) is not None:
+                self._join(group, chunk)
         if len(self._pending) > 2 * QUEUE_MAX:
             self._pending = sorted(self._pending)[:QUEUE_MAX]
         if len(self._groups) > _GROUPS_MAX:
             self._count()
         return unreferenced
+
+    def _join(self, group: _ChunkGroup, chunk: Chunk) -> None:
+        group.chunks += 1
+        if group.plan.work:
+            self._pending.append((group.priority, chunk.name))
 
     def queue(self) -> list[bytes]:
         """The chunks to work on, those with the fewest copies first."""
@@ -104,7 +117,7 @@ class Survey:
         return group
 
     def _count(self) -> None:
-        for group in self._groups.values():
+        for group in (each for each in self._groups.values() if each.chunks):
             count, plan, with_absent = group.chunks, group.plan, planning.survives(group.copies)
             facts = {
                 "chunks": True,

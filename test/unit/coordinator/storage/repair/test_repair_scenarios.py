@@ -229,6 +229,24 @@ async def test_the_copies_on_a_disk_that_comes_back_count_again(fabric):
     assert [event.type for event in fabric.state.events].count("storage.data_lost") == 1
 
 
+@scenario("a", {"replication_factor": 1})
+async def test_a_chunk_that_only_deleted_or_replaced_objects_use_is_no_loss(fabric):
+    objects = await fabric.fill(2)
+    await fabric.commit("twin", await fabric.upload(objects["0"]))
+    await fabric.commit("1", await fabric.upload(b"new"))
+    await fabric.sleep("a")
+    fabric.nodes["a"].store = MemoryChunkStore("another")
+    await fabric.wake("a")
+    await asyncio.sleep(MINUTE)
+    assert fabric.health.lost == 2
+    await fabric.delete("0", "1")
+    await asyncio.sleep(MINUTE)
+    assert fabric.health.lost == 1
+    await fabric.delete("twin")
+    await asyncio.sleep(MINUTE)
+    assert (fabric.health.lost, fabric.health.chunks) == (0, 0)
+
+
 @scenario("abc")
 async def test_scrub_and_comparison_find_damaged_and_missing_files(fabric):
     await fabric.fill(5)
