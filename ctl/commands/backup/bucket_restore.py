@@ -87,7 +87,8 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
 
 def forget_lost_objects(app: App, name: str, *, taken_at_ms: int, gateway: str) -> None:
     """Makes room for a snapshot in a bucket whose nodes are lost. A key stays only if it has changed since the snapshot
-    and is readable, as small objects are, which the control plane holds."""
+    and is readable, as small objects are, which the control plane holds. Without a snapshot, `taken_at_ms` is 0, and
+    every readable version stays."""
     with s3_client.connected(app, [s3_client.Location(name, "")], endpoint=gateway) as client:
         histories = defaultdict[str, list[Any]](list)
         for page in s3_client.pages(client, "list_object_versions", name, ""):
@@ -106,12 +107,15 @@ def forget_lost_objects(app: App, name: str, *, taken_at_ms: int, gateway: str) 
         doomed, lost = list[dict[str, str]](), []
         for key, versions in histories.items():
             if max(each["LastModified"].timestamp() for each in versions) >= taken_at_ms // 1000:
-                if all(is_readable(each) for each in versions if each.get("Size")):
+                if not (unreadable := [each for each in versions if each.get("Size") and not is_readable(each)]):
                     continue
                 lost.append(repr(key))
-            doomed += ({"Key": key, "VersionId": each["VersionId"]} for each in versions)
-        if lost:
+            doomed += ({"Key": key, "VersionId": one["VersionId"]} for one in (versions if taken_at_ms else unreadable))
+        if lost and taken_at_ms:
             app.note(f"warning: bucket {name} has lost what was written after its snapshot to {wording.listed(lost)}")
+        elif lost:
+            what = f"{counted(len(lost), 'object')}: {wording.listed(lost, _NAMED_MAX)}"
+            app.note(f"warning: bucket {name} is exempt from snapshots, so it has lost {what}")
         for start in range(0, len(doomed), 1000):
             answer = client.delete_objects(Bucket=name, Delete={"Objects": doomed[start : start + 1000], "Quiet": True})
             for error in answer.get("Errors", ()):

@@ -34,6 +34,7 @@ from cloudless.ctl.terminal import questions
 from cloudless.discovery.choice import host_of
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.bucket.snapshots import RESTORING, WHOLE_FABRIC
+from cloudless.resources.snapshotschedule.model import EXEMPT
 from cloudless.resources.volume.model import NO_PROTECTION
 from cloudless.wording import counted, listed
 
@@ -166,8 +167,10 @@ class FabricRestore:
     def _restore_bucket(self, bucket: Any, history: list[Stored]) -> None:
         app, name = self.app, bucket.metadata.name
         if not history and (bucket.status.objects or bucket.status.versions):
-            remedy = f"restore its own snapshots with --as, and then remove its label {RESTORING}"
-            raise NotFound("the target has no snapshot of its objects", reason="SnapshotNotFound", remedy=remedy)
+            if bucket.metadata.labels.get(EXEMPT) != "true" or bucket.spec.HasField("snapshots"):
+                remedy = f"if it has its own snapshots, restore one with --as; then remove its label {RESTORING}"
+                raise NotFound("the target has no snapshot of its objects", reason="SnapshotNotFound", remedy=remedy)
+            bucket_restore.forget_lost_objects(app, name, taken_at_ms=0, gateway=self.gateway)
         if not history:
             del bucket.metadata.labels[RESTORING]
             BUCKETS.put_metadata(app, bucket, bucket.metadata)

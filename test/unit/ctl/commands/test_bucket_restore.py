@@ -2,6 +2,7 @@
 
 import itertools
 from collections import Counter
+from datetime import UTC, datetime
 from unittest import mock
 
 import pytest
@@ -9,7 +10,9 @@ import pytest
 from cloudless.api.v1.bucket_pb2 import Bucket, BucketSpec
 from cloudless.backups.repository.manifest import Piece
 from cloudless.backups.repository.object_list import Listed, Version
-from cloudless.ctl.commands.backup import bucket_restore
+from cloudless.ctl.commands.backup import bucket_restore, fabric_restore
+from cloudless.errors import NotFound, Unavailable
+from cloudless.resources.snapshotschedule.model import EXEMPT
 
 CORS = [{"origins": ["https://example.org"], "methods": ["GET"]}]
 
@@ -50,3 +53,30 @@ def test_a_damaged_object_is_left_out_and_all_others_are_restored(monkeypatch):
     assert {each.kwargs["Key"]: each.kwargs["Body"] for each in client.put_object.mock_calls} == {"a": b"a", "z": b"z"}
     assert [each.key for each in uploads.damaged] == ["large", "small"]
     assert (client.abort_multipart_upload.call_count, client.complete_multipart_upload.call_count) == (1, 0)
+
+
+def test_a_fabric_restore_drops_only_the_unreadable_versions_of_an_exempt_bucket(monkeypatch):
+    def get_object(**named):
+        if named["VersionId"] == "large":
+            raise Unavailable("no node has the chunk")
+        return {"Body": mock.Mock()}
+
+    app, buckets, s3 = mock.Mock(), mock.Mock(), mock.MagicMock()
+    client = s3.connected.return_value.__enter__.return_value
+    client.get_object, client.delete_objects.return_value = get_object, {}
+    s3.translated.return_value.__exit__.return_value = False
+    common = {"Size": 1, "LastModified": datetime(2026, 1, 1, tzinfo=UTC)}
+    versions = [{"Key": key, "VersionId": size} | common for key, size in (("a", "small"), ("a", "large"), ("b", "small"))]
+    s3.pages.return_value = [{"Versions": versions}]
+    monkeypatch.setattr(bucket_restore, "s3_client", s3)
+    monkeypatch.setattr(fabric_restore, "BUCKETS", buckets)
+    bucket = Bucket(metadata={"name": "cache", "labels": {bucket_restore.RESTORING: "fabric"}}, status={"objects": 2})
+    restore = fabric_restore.FabricRestore(app, mock.Mock())
+    with pytest.raises(NotFound, match="no snapshot"):
+        restore._restore_bucket(bucket, [])
+    bucket.metadata.labels[EXEMPT] = "true"
+    restore._restore_bucket(bucket, [])
+    doomed = {"Objects": [{"Key": "a", "VersionId": "large"}], "Quiet": True}
+    client.delete_objects.assert_called_once_with(Bucket="cache", Delete=doomed)
+    app.note.assert_called_once_with("warning: bucket cache is exempt from snapshots, so it has lost 1 object: 'a'")
+    assert dict(buckets.put_metadata.call_args.args[2].labels) == {EXEMPT: "true"}
