@@ -12,7 +12,7 @@ from cloudless.backups.protection.machines import Machines
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.nodes import is_ready
 from cloudless.problems.rules.offsite import PASSWORD_CHANGED
-from cloudless.problems.rules.snapshots import unread_cause
+from cloudless.problems.rules.snapshots import has_failed, unread_cause
 from cloudless.problems.unprotected import gap_of, unmanaged_step
 from cloudless.resources.bucket.snapshots import SCHEDULE
 from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT
@@ -157,8 +157,7 @@ class Volume(Data):
         paused = status.snapshot_obstacle not in ("", AWAITS_STANDBY)
         obstacle = f"it gets no default snapshots: {status.snapshot_obstacle}" if paused else ""
         last = max(snapshots, key=lambda each: each.status.finished_at_ms, default=None)
-        failed = last is not None and last.status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_FAILED
-        failure = f"its last snapshot failed: {last.status.message}" if last and failed else ""
+        failure = f"its last snapshot failed: {last.status.message}" if last and has_failed(last, volume) else ""
         lacks_standby = "" if is_copied and status.standby.by_default else status.standby.message
         unread = unread_cause([each.status for each in self._snapshots], facts.now_ms)
         why = "gets no newer snapshots: it is short of space, is draining, or may no longer have the data"

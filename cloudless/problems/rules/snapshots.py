@@ -22,8 +22,15 @@ def unread_cause(statuses: Iterable[Any], now_ms: int) -> str:
     return f"its snapshots could not be read back for {waited}: {unread.cause}" if unread else ""
 
 
+def has_failed(snapshot: Any, volume: Any) -> bool:
+    """Returns whether the snapshot has failed, unless the cause was a loss from which its volume has been restored."""
+    status = snapshot.status
+    is_over = status.message.endswith(" is Lost") and status.started_at_ms < volume.status.fill.finished_at_ms
+    return status.phase == pb.SNAPSHOT_PHASE_FAILED and not is_over
+
+
 def problems(facts: Facts) -> Iterator[Problem]:
-    volumes = {(each.metadata.namespace, each.metadata.name) for each in facts.volumes if not each.deleting}
+    volumes = {(each.metadata.namespace, each.metadata.name): each for each in facts.volumes if not each.deleting}
     by_volume: dict[tuple[str, str], list[Any]] = defaultdict(list)
     for snapshot in sorted(facts.snapshots, key=lambda each: each.created_at_ms):
         if not snapshot.deleting and (key := (snapshot.metadata.namespace, snapshot.spec.volume)) in volumes:
@@ -32,7 +39,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         stored = [each for each in taken if each.status.phase == pb.SNAPSHOT_PHASE_READY]
         ready = [each for each in stored if each.status.reason != DATA_LOST]
         later = [each for each in taken if not ready or each.created_at_ms > ready[-1].created_at_ms]
-        failed = [each for each in later if each.status.phase == pb.SNAPSHOT_PHASE_FAILED]
+        failed = [each for each in later if has_failed(each, volumes[namespace, volume])]
         pending = [each for each in taken if each.status.phase == pb.SNAPSHOT_PHASE_PENDING]
         left = f"the last good one is {span(facts.now_ms - ready[-1].created_at_ms)} old" if ready else "it has none"
         step = f"see `cloudlessctl describe volume {volume} -n {namespace}`"

@@ -11,6 +11,7 @@ from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.ctl.resources.volume.summary import summary
 from cloudless.problems.model import Facts
 from cloudless.problems.rules import nodes, protection, unprotected, volumes
+from cloudless.problems.rules.snapshots import problems as snapshot_problems
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 NOW = 1_700_000_000_000
@@ -358,3 +359,14 @@ def test_it_shows_how_much_the_last_test_restored(percent, cell):
     report = backup_status(facts(volumes=[volume(check={"finished_at_ms": NOW - 2 * DAY, "restored": restored})]))
     (row,) = _data_rows(next(each for each in report.data if each.kind == "volume"), NOW)
     assert cell in row
+
+
+@pytest.mark.parametrize(
+    ("message", "restored_ms", "reported"),
+    [("its volume is Lost", NOW, False), ("its volume is Lost", NOW - DAY, True), ("access denied", NOW, True)],
+)
+def test_a_restore_ends_the_failure_that_the_loss_of_the_volume_caused(message, restored_ms, reported):
+    failed = snapshot(phase="SNAPSHOT_PHASE_FAILED", message=message)
+    given = facts(volumes=[volume(fill={"finished_at_ms": restored_ms})], snapshots=[failed])
+    assert [each.reason for each in snapshot_problems(given)] == ["SnapshotFailed"] * reported
+    assert any(message in each.warning for each in backup_status(given).data) == reported
