@@ -15,7 +15,7 @@ from cloudless.problems.rules.offsite import PASSWORD_CHANGED
 from cloudless.problems.rules.snapshots import has_failed, unread_cause
 from cloudless.problems.unprotected import gap_of, unmanaged_step
 from cloudless.resources.bucket.snapshots import SCHEDULE
-from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT
+from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT, is_hourly
 from cloudless.resources.volumesnapshot.model import is_lost
 from cloudless.wording import counted, listed, span
 
@@ -151,7 +151,7 @@ class Volume(Data):
             ""
             if status.snapshot_obstacle
             else "@hourly"
-            if status.schedule == DEFAULT and schedule.endswith(" * * * *")
+            if status.schedule == DEFAULT and is_hourly(schedule)
             else schedule
         )
         paused = status.snapshot_obstacle not in ("", AWAITS_STANDBY)

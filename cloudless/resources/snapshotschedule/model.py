@@ -42,6 +42,10 @@ def is_default(snapshot: Any) -> bool:
     return not snapshot.updated_at_ms and snapshot.metadata.labels.get(TAKEN_BY) == DEFAULT
 
 
+def is_hourly(cron: str) -> bool:
+    return cron.removesuffix(" * * * *").isdecimal()
+
+
 def validate_schedule(metadata: Metadata, spec: SnapshotScheduleSpec) -> Iterator[Violation]:
     yield from validate_metadata(metadata)
     if spec.app:

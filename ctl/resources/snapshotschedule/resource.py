@@ -16,7 +16,7 @@ SNAPSHOTSCHEDULE: Final = standard(
         NAME_COLUMN,
         Column("APP", lambda each, _: each.spec.app),
         Column("SCHEDULE", lambda each, _: each.spec.snapshots.schedule),
-        Column("DESTINATION", lambda each, _: each.spec.snapshots.destination.endpoint or "fabric"),
+        Column("DESTINATION", lambda each, _: each.spec.snapshots.destination.endpoint or "default"),
         Column("VOLUMES", lambda each, _: str(len(each.volumes))),
         AGE_COLUMN,
     ),

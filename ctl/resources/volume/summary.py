@@ -80,14 +80,14 @@ def summary(
 
 def _copies(volume: Any) -> Iterator[str]:
     from cloudless.problems.unprotected import snapshot_policy
-    from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT
+    from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT, is_hourly
 
     status, policy = volume.status, snapshot_policy(volume)
     if status.standby.node_id:
         yield f"a standby on {status.standby.node_id}{'' if status.standby.synced_at_ms else ' (being filled)'}"
     elif status.HasField("standby") and not status.standby.message:
         yield "a standby (not placed yet)"
-    when = "hourly" if status.schedule == DEFAULT and policy.schedule.endswith(" * * * *") else policy.schedule
+    when = "hourly" if status.schedule == DEFAULT and is_hourly(policy.schedule) else policy.schedule
     if policy.schedule and status.snapshot_obstacle in ("", AWAITS_STANDBY):
         copied = f", copied to {listed([each.node_id for each in status.keepers])}" if status.keepers else ""
         yield f"{when} {'off-site ' * bool(policy.destination.endpoint)}snapshots{copied}"

@@ -79,3 +79,8 @@ def test_the_schedule_of_one_volume_keeps_its_destination_and_survives_a_deploym
     assert "own go off-site, to http://127.0.0.1:9/far" in run("backup", "schedule", "@weekly", "--volume", "own")
     run("app", "apply", "shop", "-f", str(file))
     assert "@weekly" in run("describe", "volume", "own")
+
+
+def test_a_schedule_without_a_destination_does_not_claim_to_stay_in_the_fabric(run):
+    run("backup", "schedule", "@daily")
+    assert re.search(r"@daily +default ", run("get", "snapshotschedules"))

@@ -370,3 +370,9 @@ def test_a_restore_ends_the_failure_that_the_loss_of_the_volume_caused(message, 
     given = facts(volumes=[volume(fill={"finished_at_ms": restored_ms})], snapshots=[failed])
     assert [each.reason for each in snapshot_problems(given)] == ["SnapshotFailed"] * reported
     assert any(message in each.warning for each in backup_status(given).data) == reported
+
+
+@pytest.mark.parametrize(("cron", "shown"), [("17 * * * *", "@hourly"), ("*/30 * * * *", "*/30 * * * *")])
+def test_only_one_snapshot_an_hour_is_shown_as_hourly(cron, shown):
+    given = facts(volumes=[volume(schedule="fabric.default", snapshots={"schedule": cron})])
+    assert [each.schedule for each in backup_status(given).data if each.kind == "volume"] == [shown]
