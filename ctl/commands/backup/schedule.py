@@ -77,9 +77,9 @@ def schedule(
     elif to or endpoint or region or secret:
         given.destination.MergeFrom(volume_pb2.SnapshotDestination(endpoint=endpoint, region=region, secret=secret))
         given.destination.bucket, _, given.destination.prefix = (to or "").removeprefix("s3://").partition("/")
-    days = {each.metadata.name: each.status.snapshot_days for each in VOLUMES.items(app, Query(app.namespace))[0]}
+    before = {each.metadata.name: each for each in VOLUMES.items(app, Query(app.namespace))[0]}
     names = _set_for_volume(app, volume, given) if volume else _set_for_all(app, app_name, given)
-    _report(app, [each for each in VOLUMES.items(app, Query(app.namespace))[0] if each.metadata.name in names], days)
+    _report(app, [each for each in VOLUMES.items(app, Query(app.namespace))[0] if each.metadata.name in names], before)
 
 
 def _merge(policy: volume_pb2.SnapshotPolicy, given: volume_pb2.SnapshotPolicy) -> None:
@@ -138,20 +138,23 @@ def _set_for_all(app: App, app_name: str, given: volume_pb2.SnapshotPolicy) -> C
     return set(volumes)
 
 
-def _report(app: App, volumes: Sequence[Any], days: Mapping[str, int]) -> None:
-    """`days`: of which the fabric's default schedule kept a snapshot of each volume until now."""
+def _report(app: App, volumes: Sequence[Any], before: Mapping[str, Any]) -> None:
+    """`before` has the volumes as they were until now, by name."""
     places, shortened = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
     for volume in volumes:
         name, policy = volume.metadata.name, snapshot_policy(volume)
         outside = location_of(policy.destination)
         places[f"off-site, to {outside}" if outside else "to the fabric's object store"].append(name)
-        if days.get(name) and (kept_ms := _history_ms(policy, app.clock.now_ms())) < days[name] * _DAY_MS:
-            shortened[f"from {counted(days[name], 'day')} to about {_rough(kept_ms)}"].append(name)
+        old, now_ms = before.get(name, volume), app.clock.now_ms()
+        days, kept_ms = old.status.snapshot_days, _history_ms(policy, now_ms)
+        old_ms = days * _DAY_MS or _history_ms(snapshot_policy(old), now_ms)
+        if kept_ms < old_ms and _rough(kept_ms) != _rough(old_ms):
+            shortened[f"from {counted(days, 'day') if days else _rough(old_ms)} to about {_rough(kept_ms)}"].append(name)
     for place, names in places.items():
         app.print(f"The snapshots of {listed(names)} go {place}.")
     for change, names in shortened.items():
         app.note(
-            f"warning: this replaces the fabric's default, and shortens the history of {listed(names)} {change}; "
+            f"warning: this shortens the history of {listed(names)} {change}; "
             "to keep more, run it again with --keep N"
         )
 
@@ -160,6 +163,8 @@ def _history_ms(policy: volume_pb2.SnapshotPolicy, now_ms: int) -> int:
     """For how long it keeps its next snapshot."""
     from cloudless.core.syntax.cron import next_due  # slow to load
 
+    if not policy.schedule:
+        return 0
     when, times = Schedule(cron=policy.schedule, time_zone=policy.time_zone), [now_ms]
     for _ in range((policy.keep or KEEP) + 1):
         times.append(next_due(when, times[-1]) or times[-1])

@@ -84,3 +84,10 @@ def test_the_schedule_of_one_volume_keeps_its_destination_and_survives_a_deploym
 def test_a_schedule_without_a_destination_does_not_claim_to_stay_in_the_fabric(run):
     run("backup", "schedule", "@daily")
     assert re.search(r"@daily +default ", run("get", "snapshotschedules"))
+
+
+@pytest.mark.parametrize("scope", [["--volume", "data"], []])
+def test_it_warns_when_a_more_frequent_schedule_shortens_the_history(run, scope):
+    assert "warning" not in run("backup", "schedule", "@daily", "--keep", "90", *scope)
+    assert "from 90 days to about 3 days" in run("backup", "schedule", "@hourly", *scope)
+    assert "warning" not in run("backup", "schedule", "@hourly", *scope)
