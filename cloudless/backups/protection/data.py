@@ -15,7 +15,7 @@ from cloudless.problems.rules.offsite import PASSWORD_CHANGED
 from cloudless.problems.rules.snapshots import has_failed, unread_cause
 from cloudless.problems.unprotected import gap_of, unmanaged_step
 from cloudless.resources.bucket.snapshots import SCHEDULE
-from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT, is_hourly
+from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT, EXEMPT, is_hourly
 from cloudless.resources.volumesnapshot.model import is_lost
 from cloudless.wording import counted, listed, span
 
@@ -266,7 +266,7 @@ class Unmanaged(Data):
 
 
 class Bucket(Data):
-    def __init__(self, bucket: Any, store: ObjectStore) -> None:
+    def __init__(self, bucket: Any, store: ObjectStore, *, awaits_take_over: bool) -> None:
         self._store, taken, policy = store, bucket.snapshots, bucket.spec.snapshots
         self._is_empty = not (bucket.status.objects or bucket.status.versions)
         namespace, name = bucket.metadata.namespace, bucket.metadata.name
@@ -286,6 +286,8 @@ class Bucket(Data):
             warning=taken.message,
             next_step="set its spec.snapshots, or keep its objects and the control plane on several machines",
         )
+        if awaits_take_over and not bucket.spec.HasField("snapshots") and bucket.metadata.labels.get(EXEMPT) != "true":
+            self.message.next_step = "if the original fabric is gone, run `cloudlessctl backup target --take-over`"
 
     def loss(self, lost: Machines) -> Loss | None:
         if self._is_empty:

@@ -36,7 +36,9 @@ def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespac
     plane and the machines."""
     control_plane, machines = ControlPlane(facts.coordinators), machines_of(facts)
     store = ObjectStore.of(facts, control_plane)
-    shared: list[Data] = [control_plane, *(Bucket(each, store) for each in facts.buckets if _needs_copies(each))]
+    suspended = facts.offsite is not None and facts.offsite.suspended.covers_all
+    buckets = (Bucket(each, store, awaits_take_over=suspended) for each in facts.buckets if _needs_copies(each))
+    shared: list[Data] = [control_plane, *buckets]
     on_node: dict[str, list[Data]] = defaultdict(list)
     for node_id, volume in _volumes(facts, store):
         on_node[node_id].append(volume)

@@ -15,7 +15,7 @@ from cloudless.coordinator.rpc.services.problems import FactReader
 from cloudless.core.model import Role
 from cloudless.problems.model import SOURCES
 
-_FIELDS: Final = ("nodes", "volumes", "snapshots", "buckets", "storage", "unmanaged")
+_FIELDS: Final = ("nodes", "volumes", "snapshots", "buckets", "storage", "unmanaged", "offsite")
 _SOURCES: Final = [each for each in SOURCES if each.field in _FIELDS]
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.api.v1 import bucket_pb2, control_pb2, protection_pb2, repair_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.api.v1.offsite_pb2 import GetOffsiteStatusResponse
 from cloudless.backups.protection.report import backup_status
 from cloudless.ctl.commands.backup.status import _data_rows
 from cloudless.ctl.commands.doctor.findings import findings_of
@@ -376,3 +377,10 @@ def test_a_restore_ends_the_failure_that_the_loss_of_the_volume_caused(message, 
 def test_only_one_snapshot_an_hour_is_shown_as_hourly(cron, shown):
     given = facts(volumes=[volume(schedule="fabric.default", snapshots={"schedule": cron})])
     assert [each.schedule for each in backup_status(given).data if each.kind == "volume"] == [shown]
+
+
+@pytest.mark.parametrize(("suspended", "advice"), [({"covers_all": True}, "--take-over"), (None, "spec.snapshots")])
+def test_the_advice_for_a_bucket_of_a_restored_fabric_is_to_take_the_target_over(suspended, advice):
+    given = facts(coordinator(), buckets=[bucket()], offsite=GetOffsiteStatusResponse(suspended=suspended))
+    (data,) = (each for each in backup_status(given).data if each.kind == "bucket")
+    assert advice in data.next_step
