@@ -149,13 +149,14 @@ def _report(app: App, volumes: Sequence[Any], before: Mapping[str, Any]) -> None
         days, kept_ms = old.status.snapshot_days, _history_ms(policy, now_ms)
         old_ms = days * _DAY_MS or _history_ms(snapshot_policy(old), now_ms)
         if kept_ms < old_ms and _rough(kept_ms) != _rough(old_ms):
-            shortened[f"from {counted(days, 'day') if days else _rough(old_ms)} to about {_rough(kept_ms)}"].append(name)
+            shortened[f"from {counted(days, 'day') if days else _rough(old_ms)} to about {_rough(kept_ms)}"].append(
+                name
+            )
     for place, names in places.items():
         app.print(f"The snapshots of {listed(names)} go {place}.")
     for change, names in shortened.items():
         app.note(
-            f"warning: this shortens the history of {listed(names)} {change}; "
-            "to keep more, run it again with --keep N"
+            f"warning: this shortens the history of {listed(names)} {change}; to keep more, run it again with --keep N"
         )
 
 

@@ -66,7 +66,9 @@ def test_a_fabric_restore_drops_only_the_unreadable_versions_of_an_exempt_bucket
     client.get_object, client.delete_objects.return_value = get_object, {}
     s3.translated.return_value.__exit__.return_value = False
     common = {"Size": 1, "LastModified": datetime(2026, 1, 1, tzinfo=UTC)}
-    versions = [{"Key": key, "VersionId": size} | common for key, size in (("a", "small"), ("a", "large"), ("b", "small"))]
+    versions = [
+        {"Key": key, "VersionId": size} | common for key, size in (("a", "small"), ("a", "large"), ("b", "small"))
+    ]
     s3.pages.return_value = [{"Versions": versions}]
     monkeypatch.setattr(bucket_restore, "s3_client", s3)
     monkeypatch.setattr(fabric_restore, "BUCKETS", buckets)
