@@ -64,6 +64,25 @@ def test_no_sequence_destroys_the_last_good_copy(tmp_path):
     assert (counts["failovers"] > 0, counts["restores by time"] > 0) == (True, True)
 
 
+def test_a_restore_by_name_passes_over_a_later_snapshot_that_is_known_to_be_lost(model):
+    fabric = model.fabric
+    offsite.change_target(model)
+    commands.snapshot(model)
+    commands.write(model)
+    commands.snapshot(model)
+    newest = fabric.snapshots()[model.snapshots()[-1]].status
+    stored = fabric.opened(newest.repository)[0].stored
+    for name in [name for name in stored if name.startswith(f"packs/{newest.id:019}")]:
+        del stored[name]
+    fabric.set_state("a", NodeState.LOST)  # so that no new one replaces it
+    offsite.restore_elsewhere(model)
+    assert model.counts["restores on a fresh fabric"]
+
+
+def test_a_restore_by_time_passes_over_a_point_that_has_lost_its_file_list(tmp_path):
+    assert sequence.run(tmp_path, 117, steps=18)["restores by time"]
+
+
 @pytest.mark.soak
 def test_no_sequence_of_many_destroys_the_last_good_copy(tmp_path_factory):
     counts = sum((sequence.run(tmp_path_factory.mktemp("disks"), seed) for seed in range(100)), Counter())

@@ -4,6 +4,7 @@ A copy names its snapshots. One that does not, such as that of an earlier releas
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -12,7 +13,7 @@ from cloudless.backups.repository import app_copies, catalog
 from cloudless.backups.repository.about import APP, VOLUME
 from cloudless.backups.repository.catalog import Stored
 from cloudless.backups.repository.repository import Reference
-from cloudless.errors import NotFound
+from cloudless.errors import Corrupt, NotFound
 
 
 class Paired(NamedTuple):
@@ -49,7 +50,16 @@ def newest_whole(found: Sequence[Stored], copy: Stored) -> Stored:
     """Returns the newest copy of the app, up to this one, that still has its snapshots; if none has, this one."""
     earlier = (each for each in found if each.history == copy.history and each.reference <= copy.reference)
     ordered = sorted(earlier, key=lambda each: each.reference, reverse=True)
-    return next((each for each in ordered if not each.problem and not expired_volumes(found, each)), copy)
+    whole = (each for each in ordered if not each.problem and not expired_volumes(found, each))
+    return next((each for each in whole if all(_has_list(one) for _, one in named_by(found, each) if one)), copy)
+
+
+def _has_list(snapshot: Stored) -> bool:
+    """Returns whether its file list is readable, without which nothing of it can be restored. Blocks."""
+    with contextlib.suppress(Corrupt):
+        snapshot.repository.lines(snapshot.root())
+        return True
+    return False
 
 
 def data_of(found: Sequence[Stored], copy: Stored, source: str, *, created_at_ms: int, is_exact: bool) -> Paired:
@@ -72,6 +82,9 @@ def data_of(found: Sequence[Stored], copy: Stored, source: str, *, created_at_ms
     named = [each for each in own if part is not None and each.reference == (part.id, part.root)]
     earlier = [each for each in own if each not in later and (part is None or each.reference.id < part.id)]
     is_exact |= any(each.history == copy.history and each.reference > copy.reference for each in found)
+    if later and not is_exact and named and not _has_list(later[-1]):
+        warning = f"the later snapshot {later[-1].id} of {source} is damaged, so that of the restore point is used"
+        return Paired(catalog.only(found, named, source), warning)
     if fitting := ([] if is_exact else later) or (earlier if part is None else named):
         return Paired(catalog.only(found, fitting, source))
     if earlier:

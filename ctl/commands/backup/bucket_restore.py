@@ -96,13 +96,15 @@ def forget_lost_objects(app: App, name: str, *, taken_at_ms: int, gateway: str) 
                 histories[each["Key"]].append(each)
 
         def is_readable(version: Any) -> bool:
-            try:
-                with s3_client.translated(name):
-                    named = {"Bucket": name, "Key": version["Key"], "VersionId": version["VersionId"]}
+            """An unreadable version is deleted, so an outage of the gateway must raise instead of passing for one."""
+            named = {"Bucket": name, "Key": version["Key"], "VersionId": version["VersionId"]}
+            for _ in range(2):
+                with contextlib.suppress(CloudlessError), s3_client.translated(name):
                     client.get_object(**named, Range="bytes=0-0")["Body"].read()
-            except CloudlessError:
-                return False
-            return True
+                    return True
+                with s3_client.translated(name):
+                    client.head_object(**named)
+            return False
 
         doomed, lost = list[dict[str, str]](), []
         for key, versions in histories.items():

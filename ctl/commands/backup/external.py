@@ -136,8 +136,9 @@ def chosen(app: App, found: list[Stored], wanted: str, *, whole: bool = False) -
     from cloudless.backups.repository import catalog, points
 
     stored = catalog.choose(found, wanted)
-    if whole and "/" in wanted:
-        stored = points.newest_whole(found, stored)
+    if whole and "/" in wanted and (older := points.newest_whole(found, stored)) is not stored:
+        app.note(f"warning: the later copy {stored.id} is skipped, because its snapshots have expired or are damaged")
+        stored = older
     taken = instant_and_age(stored.about.taken_at_ms, app.clock.now_ms())
     app.note(f"using snapshot {stored.id} of {stored.source or 'an unknown volume'}, taken {taken}")
     if "/" in wanted and (unknown := sum(bool(each.problem and not each.source) for each in found)):

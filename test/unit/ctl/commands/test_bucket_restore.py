@@ -77,6 +77,10 @@ def test_a_fabric_restore_drops_only_the_unreadable_versions_of_an_exempt_bucket
     with pytest.raises(NotFound, match="no snapshot"):
         restore._restore_bucket(bucket, [])
     bucket.metadata.labels[EXEMPT] = "true"
+    client.head_object.side_effect = Unavailable("the gateway has gone")
+    with pytest.raises(Unavailable, match="has gone"):
+        restore._restore_bucket(bucket, [])
+    client.head_object.side_effect = None
     restore._restore_bucket(bucket, [])
     doomed = {"Objects": [{"Key": "a", "VersionId": "large"}], "Quiet": True}
     client.delete_objects.assert_called_once_with(Bucket="cache", Delete=doomed)
