@@ -184,7 +184,7 @@ def do_the_jobs(fabric: LocalFabric, page: Page, directory: Path) -> None:
     choose = button(page, f"Restore point {good}").click
     from_home(page, app, tab("Restore points"), choose, button(dialog, "Restore").click)
     fabric.wait_for(lambda: in_db("cat /data/note") == "first", what="the file of the restore point")
-    expect(page.get_by_text(f"restored point {good}")).to_be_visible(timeout=120_000)
+    expect(page.get_by_text(f"chose restore point {good}")).to_be_visible(timeout=120_000)
     assert not axe_violations(page)
 
     page.set_viewport_size({"width": 390, "height": 844})

@@ -7,6 +7,7 @@ import pytest
 
 from cloudless.backups.repository import catalog
 from cloudless.backups.repository.repository import Reference
+from cloudless.coordinator.apps.restore_points import plan
 from cloudless.coordinator.core.commands import RemoveNode
 from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.table import DeleteVolume
@@ -14,6 +15,7 @@ from cloudless.coordinator.volumes.snapshots.scrubs import BeginVolumeScrub
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_damage import ScrubAction
+from cloudless.resources.app.model import App
 from cloudless.resources.app.restore_point import RestorePoint
 from cloudless.resources.volume.standby import StandbyPolicy
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
@@ -77,6 +79,19 @@ def test_a_restore_by_name_passes_over_a_later_snapshot_that_is_known_to_be_lost
     fabric.set_state("a", NodeState.LOST)  # so that no new one replaces it
     offsite.restore_elsewhere(model)
     assert model.counts["restores on a fresh fabric"]
+
+
+def test_the_point_after_a_failover_to_the_standby_has_the_newest_snapshot(model):
+    fabric = model.fabric
+    fabric.ask(TransferKind.RESTORE, NAME, snapshot=model.snapshots()[0])
+    fabric.advance(DAY_MS + 1000)
+    newest = fabric.snapshot(NAME, "newest")
+    fabric.advance(1000)
+    fabric.declare(NAME, replace(model.volume.spec, snapshots=None))
+    fabric.set_state(model.volume.status.node_id, NodeState.LOST)
+    fabric.ask(TransferKind.FAILOVER, NAME, now=True)
+    assert fabric.transfer(NAME).direct
+    assert plan.snapshots_for(fabric.state, fabric.state.table(App)[NAMESPACE, model.app]) == {NAME: newest}
 
 
 def test_a_restore_by_time_passes_over_a_point_that_has_lost_its_file_list(tmp_path):

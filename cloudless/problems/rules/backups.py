@@ -68,6 +68,10 @@ def problems(facts: Facts) -> Iterator[Problem]:
     else:
         whose = "the coordinator's" if len(statuses) == 1 else "the coordinators'"
         cause = f"every backup is on {whose} own machine"
+    if facts.offsite is not None and any(each.failure and not each.name for each in facts.offsite.copies):
+        cause = "the off-site target cannot confirm its copy of the control plane, and no other machine has one"
+        yield _warning("", "NoRemoteCopy", cause, "see `cloudlessctl backup target`")
+        return
     cause += ": if that machine is lost, so are the fabric's state, its secrets and all objects"
     step = (
         "set an off-site target with --cover all (`cloudlessctl backup target`) or set backup.s3, add a node or "

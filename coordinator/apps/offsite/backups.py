@@ -22,7 +22,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.volumes.core.protection import is_covered, protection_of
 from cloudless.coordinator.volumes.core.schedules import followed_by, policy_of
-from cloudless.coordinator.volumes.core.snapshots import history_of, is_restorable, is_usable, own_snapshots
+from cloudless.coordinator.volumes.core.snapshots import is_restorable, is_usable, own_snapshots
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
@@ -136,10 +136,12 @@ def snapshots_of(state: State, app: App) -> Iterator[pb.AppBackupSnapshot]:
     for name, snapshot in plan.snapshots_for(state, app).items():
         status, repository = snapshot.status, repositories[namespace, snapshot.status.repository]
         volume = state.table(PersistentVolume)[namespace, name]
-        history = "" if name in plan.returning_to(state, app) else history_of(volume)
+        histories = () if name in plan.returning_to(state, app) else plan.histories_of(state, volume)
         # A snapshot that is lost, or that the volume's contents do not descend from, must not pass for a later one.
         own = filter(is_usable, own_snapshots(state, volume))
-        left = (each.status.id for each in own if each.status.history != history or not is_restorable(state, each))
+        left = (
+            each.status.id for each in own if each.status.history not in histories or not is_restorable(state, each)
+        )
         yield pb.AppBackupSnapshot(
             volume=name,
             repository=status.repository,

@@ -37,6 +37,7 @@ from cloudless.resources.app.model import REVISIONS_MAX, App
 from cloudless.resources.app.restore_point import RestorePoint, RestorePointCopy, RestorePointVolume
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
 
 POINTS_MAX: Final = 300  # of an app
@@ -111,11 +112,20 @@ def returning_to(state: State, app: App) -> dict[str, VolumeSnapshot]:
 
 def _newest(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
     """Returns the newest intact snapshot that the volume's present contents descend from."""
-    latest = latest_snapshot(state, volume)
-    if latest is not None and latest.spec.volume == volume.metadata.name and is_restorable(state, latest):
-        return latest
-    own = (each for each in reversed(own_snapshots(state, volume)) if each.status.history == history_of(volume))
+    histories, base = histories_of(state, volume), latest_snapshot(state, volume)
+    own = [each for each in reversed(own_snapshots(state, volume)) if each.status.history in histories]
+    own += [base] if base is not None and base.spec.volume == volume.metadata.name else []
     return next((each for each in own if is_restorable(state, each)), None)
+
+
+def histories_of(state: State, volume: PersistentVolume) -> set[str]:
+    """Returns the histories of the snapshots that the volume's contents descend from. A failover to a standby begins a
+    new one, although the standby has continued the one before."""
+    present, transfer = history_of(volume), volume.status.transfer
+    if transfer is None or transfer.kind is not TransferKind.FAILOVER or not transfer.direct:
+        return {present}
+    before = [each.status.history for each in own_snapshots(state, volume) if each.status.id < transfer.id]
+    return {present, *before[-1:]}
 
 
 def _is_within_round(state: State, volumes: Sequence[PersistentVolume], newest: dict[str, VolumeSnapshot]) -> bool:

@@ -132,7 +132,7 @@ def _begin(draft: Draft, point: RestorePoint, *, actor: str) -> None:
                 point, why, f"to restore only it: cloudlessctl backup restore-volume {part.name} {part.snapshot}"
             )
         held.append(AppUpdateVolume(part.name, before=part.snapshot))
-    cause = f"{actor} restored point {point.id} of {choice.instant(point.created_at_ms)}"
+    cause = f"{actor} chose restore point {point.id} of {choice.instant(point.created_at_ms)}"
     starting.begin_restore(draft, AppUpdate(actor=actor, restores=point.id, volumes=tuple(held)), cause=cause)
 
 

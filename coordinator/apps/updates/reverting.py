@@ -213,6 +213,6 @@ def _summary(draft: Draft) -> str:
     if update.restores:
         left = f"; not restored: {', '.join(outside + [each.name for each in update.volumes if not each.restored])}"
         is_whole = not outside and len(restored) == len(update.volumes)
-        return update.cause + ("" if is_whole else left[:TEXT_MAX])
+        return update.cause + ("; the app has its data" if is_whole else left[:TEXT_MAX])
     lead = update.cause if update.was_asked_to_return else f"update {update.number} failed ({update.cause})"
     return f"{lead}; the app has the old images{data}"

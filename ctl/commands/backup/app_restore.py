@@ -12,6 +12,7 @@ from cloudless.api.v1 import app_pb2, volume_pb2
 from cloudless.api.v1.app_backup_pb2 import AppBackup, AppBackupVolume
 from cloudless.backups.repository import app_copies, points
 from cloudless.backups.repository.catalog import Stored
+from cloudless.changes.finding import Reason
 from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.syntax.labels import RESTORED_FROM
 from cloudless.ctl.app import App
@@ -25,7 +26,7 @@ from cloudless.ctl.output.times import instant_and_age
 from cloudless.ctl.resources.app.resource import STUB
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.stub import Query
-from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, NotFound
+from cloudless.errors import CloudlessError, Conflict, Corrupt, FailedPrecondition, NotFound
 from cloudless.resources.app.model import MEMBER_KINDS
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ class Options:
     include_deleted: bool
     gateway: str
     timeout_ms: int
+    allows_wider: bool = False
     is_past: bool = False  # the user named a time, and the later snapshots are hidden
 
 
@@ -86,6 +88,7 @@ class AppRestore:
         app_protection.keep_placement(backup)
         request = self._request()
         rpc.ApplyApp(app.client, _dry(request))  # a missing grant or quota must not wait for a long download
+        self._try_routes()
 
         # With the app in place, settings that a user made by hand do not count as stated by its source.
         rpc.PutApp(app.client, app_pb2.PutAppRequest(metadata=backup.metadata, spec=present.spec if present else None))
@@ -196,7 +199,21 @@ class AppRestore:
             content=backup.content,
             images=backup.images,
             cause=self._cause,
+            allow_wider=self.options.allows_wider,
         )
+
+    def _try_routes(self) -> None:
+        """Raises before anything is written if a route would open its host wider, or take it from another namespace."""
+        for request in (each.ingress for each in self._backup.resources if each.HasField("ingress")):
+            request.allow_wider, request.dry_run = self.options.allows_wider, True
+            try:
+                if self.app.fabric.get("Ingress", self.app.namespace, request.metadata.name) is None:
+                    rpc.PutIngress(self.app.client, request)
+            except CloudlessError as error:
+                if error.reason == Reason.REACH_WIDENED or isinstance(error, Conflict):
+                    raise
+            finally:
+                request.dry_run = False
 
     def _put_missing(self) -> None:
         """A secret that exists may be newer, or serve another app."""

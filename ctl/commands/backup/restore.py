@@ -41,6 +41,7 @@ def restore(
         bool, typer.Option("--start-empty", help="An app's volumes whose snapshots are missing start empty.")
     ] = False,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until an app's workloads are available.")] = True,
+    allow_wider: options.AllowWider = False,
     gateway: Annotated[
         str,
         typer.Option("--gateway", metavar="URL", help="S3 gateway for a bucket.  [default: the first that answers]"),
@@ -102,6 +103,7 @@ def restore(
                 gateway=gateway,
                 timeout_ms=timeout_ms,
                 is_past=bool(until),
+                allows_wider=allow_wider,
             )
             access = ["--endpoint", endpoint, "--credentials-file", str(credentials_file)]
             access += ["--region", region] * (region != "us-east-1") + ["--ca-file", str(ca_file)] * bool(ca_file)

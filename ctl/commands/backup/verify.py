@@ -99,7 +99,8 @@ def verify(
         raise Corrupt(
             f"{count} of {len(results)} snapshots cannot be restored in full",
             reason="SnapshotCorrupt",
-            remedy=f"{other}if the bucket keeps versions, try --include-deleted; for new snapshots, use a new prefix",
+            remedy=f"{other}if the bucket keeps versions, try --include-deleted; `backup target --wait` makes the "
+            "fabric replace missing snapshots, and for new ones you can use a new prefix",
         )
     if not results:
         raise Corrupt("every snapshot was deleted during the check", reason="SnapshotNotFound", remedy="run it again")

@@ -50,9 +50,9 @@ def next_steps(update: pb.AppUpdate, name: str, namespace: str) -> Iterator[str]
     if update.replica:
         yield f"to see why it failed: cloudlessctl logs {update.replica}{scope}"
     if update.restores and not all(each.restored for each in update.volumes):
-        yield f"to try again: cloudlessctl app restore {name} {update.restores}{scope}"
+        yield f"if the cause has passed: cloudlessctl app restore {name} {update.restores}{scope}"
         yield f"to choose another point: cloudlessctl app restore-points {name}{scope}"
-        yield "to start it on the data that it has now, deploy it again"
+        yield "if it is stopped, a deployment starts it on the data that it has now"
     elif not all(each.restored for each in update.volumes):
         yield f"to return to the old images and data: cloudlessctl app rollback {name} --restore-data{scope}"
     if update.phase == pb.APP_UPDATE_PHASE_SUCCEEDED:

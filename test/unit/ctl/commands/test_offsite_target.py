@@ -154,6 +154,19 @@ def test_an_app_returns_with_its_present_secrets_and_restrictions(ctl, control, 
         apply("app", "apply", "shop")
 
 
+def test_a_copy_with_a_wider_audience_needs_consent_and_its_refusal_leaves_nothing(ctl, control, backup, apply):
+    apply("app", "apply", "shop", text=(SHOP % "").rpartition("---")[0])
+    assert ctl("domain", "add", "shop", "b.example", "--network", "10.0.0.0/8", "--no-wait").code == 0
+    backup("target", "--wait")
+    wide = [each["id"] for each in items(backup("list", "-o", "json")) if each["kind"] == "app"][-1]
+    assert ctl("domain", "add", "shop", "b.example", "--network", "10.9.0.0/24", "--replace", "--no-wait").code == 0
+    control.advance(1000)
+    ctl("app", "delete", "shop")
+    assert "--allow-wider" in backup("restore", wide).err
+    assert items(ctl("get", "apps", "-o", "json")) == []
+    assert (outcome := backup("restore", wide, "--allow-wider", "--no-wait")).code == 0, outcome
+
+
 def test_a_new_password_gets_new_copies_and_a_failure_is_a_problem(ctl, backup, bucket, apply):
     apply("app", "apply", "shop")
     backup("target", "--wait")

@@ -11,6 +11,7 @@ from cloudless.api.v1 import (
     control_pb2,
     ingress_pb2,
     notification_pb2,
+    offsite_pb2,
     run_pb2,
     service_pb2,
     trigger_pb2,
@@ -20,7 +21,7 @@ from cloudless.api.v1 import (
 )
 from cloudless.problems.find import find_problems
 from cloudless.problems.model import Facts
-from cloudless.problems.rules import kept_copies
+from cloudless.problems.rules import backups, kept_copies
 from cloudless.problems.rules.backups import good_backup, metadata_survives
 
 HOUR_MS = 3_600_000
@@ -238,6 +239,12 @@ LOCAL = ("disk", 1, 5)
 def test_a_good_backup_is_recent_complete_and_on_another_machine(coordinators: list[Any], reason: str | None) -> None:
     assert found(coordinators=coordinators) == ({f"backup///{reason}": "warning"} if reason else {})
     assert (good_backup(coordinators) is None) == bool(reason)
+
+
+def test_an_unreachable_target_is_not_said_to_have_no_backup() -> None:
+    offsite = offsite_pb2.GetOffsiteStatusResponse(copies=[{"kind": "control plane", "failure": "403"}])
+    (problem,) = backups.problems(Facts(NOW_MS, coordinators=[coordinator("a", LOCAL)], offsite=offsite))
+    assert "cannot confirm" in problem.cause
 
 
 @pytest.mark.parametrize(
