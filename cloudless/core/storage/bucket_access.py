@@ -15,6 +15,7 @@ REGION: Final = "us-east-1"  # gateways accept any region; every client knows th
 REPLICA_KEY_PREFIX: Final = "CLR-"  # followed by the replica's id
 STEP_KEY_PREFIX: Final = "CLS-"  # followed by the replica's id; for storing a workflow step's logs and files
 SNAPSHOT_KEY_PREFIX: Final = "CLB-"  # followed by the name of the bucket that a node takes a snapshot of
+CLI_KEY_NAME: Final = "cloudlessctl"  # of the stored key with which that program reads, writes and restores objects
 # Gateways name these for requests without a signature. They have no secret.
 ANONYMOUS_KEY: Final = "(anonymous)"
 SITE_KEY: Final = "(site)"  # through an ingress that serves the bucket as a site

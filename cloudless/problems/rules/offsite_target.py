@@ -2,18 +2,37 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import Any
 
 from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.resources.bucket.snapshots import RESTORING
+from cloudless.wording import listed
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
     if facts.offsite is None:
         return
-    if facts.offsite.HasField("suspended"):
+    is_suspended = facts.offsite.HasField("suspended")
+    if is_suspended and (unfinished := unfinished_restore(facts.buckets)):
+        yield unfinished
+    elif is_suspended:
         cause = "this fabric was restored from its off-site target, and makes no off-site copies"
         step = "if the original fabric is gone, run `cloudlessctl backup target --take-over`"
         yield Problem(Severity.WARNING, "backup", "", "OffsiteSuspended", cause, step)
     if failed := next((each for each in facts.offsite.copies if each.failure), None):
         cause = f"the off-site copy of the {f'{failed.kind} {failed.name}'.strip()} failed: {failed.failure}"
         yield Problem(Severity.WARNING, "backup", "", "OffsiteCopyFailed", cause, "see `cloudlessctl backup target`")
+
+
+def unfinished_restore(buckets: Iterable[Any]) -> Problem | None:
+    """The problem of a fabric that came from its off-site target, if some of these buckets still lack their objects."""
+    names = [f"{each.metadata.namespace}/{each.metadata.name}" for each in buckets if RESTORING in each.metadata.labels]
+    if not names:
+        return None
+    cause = f"the restore of this fabric is not finished: bucket {listed(names)} is incomplete, so apps cannot use it"
+    step = (
+        "if the restore has stopped, run its command again; to keep a bucket as it is, run "
+        f"`cloudlessctl label bucket NAME {RESTORING}-`"
+    )
+    return Problem(Severity.ERROR, "backup", "", "RestoreUnfinished", cause, step)

@@ -20,17 +20,19 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.buckets import keys, published
 from cloudless.coordinator.storage.buckets.snapshot_policy import with_policy
 from cloudless.coordinator.storage.buckets.state import bucket_named
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.tasks import bucket_grants
 from cloudless.core.model import Node, Replica, ReplicaPhase
 from cloudless.core.spec import BucketUse
-from cloudless.core.storage.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
 from cloudless.core.storage.bucket_access import (
+    CLI_KEY_NAME,
     REPLICA_KEY_PREFIX,
     SITE_KEY,
     SNAPSHOT_KEY_PREFIX,
     STEP_KEY_PREFIX,
     UNSIGNED_KEYS,
 )
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.bucket import public
 from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
@@ -186,7 +188,8 @@ def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant |
 
 def authorize(state: State, node_id: str, access: Any, *, write: bool, now_ms: int) -> Bucket:
     """The bucket of a `BucketAccess` message. Raises NotFound (InvalidAccessKeyId, NoSuchBucket), PermissionDenied
-    (AccessDenied), FailedPrecondition (StaleBucket). Without a key, the caller must also check each object."""
+    (AccessDenied), FailedPrecondition (StaleBucket, ServiceUnavailable). Without a key, the caller must also check
+    each object."""
     key_id = access.access_key_id
     grant = None if key_id in UNSIGNED_KEYS else grant_of(state, node_id, key_id, now_ms=now_ms)
     bucket = bucket_named(state, access.bucket)
@@ -205,7 +208,19 @@ def authorize(state: State, node_id: str, access: Any, *, write: bool, now_ms: i
         raise denied("the access key is read-only")
     if access.bucket_uid not in (0, bucket.uid):
         raise FailedPrecondition(f"bucket {access.bucket} was deleted and created again", reason="StaleBucket")
+    if RESTORING in bucket.metadata.labels and protection_of(state).suspended is not None:
+        _admit_only_restore(state, key_id, access.bucket)
     return bucket
+
+
+def _admit_only_restore(state: State, access_key_id: str, bucket: str) -> None:
+    """An app would take the missing objects for a first start, and the restore would keep what it then wrote."""
+    if (key := keys.find(state, access_key_id)) is None or key.name != CLI_KEY_NAME:
+        raise FailedPrecondition(
+            f"bucket {bucket} is being restored",
+            reason="ServiceUnavailable",
+            remedy="try again later; `cloudlessctl get problems` tells an administrator how to finish the restore",
+        )
 
 
 def no_such_bucket(name: str) -> NotFound:

@@ -110,6 +110,13 @@ class FabricRestore:
         """Raises FailedPrecondition (RestoreFailed) after it has tried everything."""
         app, errors = self.app, list[str]()
         if not (known := status(app)).HasField("suspended"):
+            volumes = (each.metadata for each in filter(_is_lost, VOLUMES.items(app, _ALL)[0]))
+            if lost := [f"{each.namespace}/{each.name}" for each in volumes]:
+                raise FailedPrecondition(
+                    f"the restore of this fabric has ended, but volume {listed(lost)} is still lost",
+                    reason="RestoreFailed",
+                    remedy="restore each with `cloudlessctl backup restore-data`, as `volume/NAME`",
+                )
             app.note("note: the fabric's data is restored already")
             return
         remove_lost_nodes(app)

@@ -127,10 +127,7 @@ def _set(app: App, given: _Flags) -> list[str]:
         to.bucket, prefix = external.bucket_and_prefix(given.url)
         to.prefix = prefix.strip("/")
     if status.HasField("suspended") and _settings(wanted)["address"] == _settings(status.suspended)["address"]:
-        if status.lost_nodes:
-            raise FailedPrecondition(
-                "the restore of this fabric is not finished", reason="RestoreUnfinished", remedy="run its command again"
-            )
+        _refuse_unfinished_restore(app, status)
         if not given.take_over:
             raise usage("this fabric was restored from that target, which its original may still use", TAKE_OVER)
     if given.cover or before is None:
@@ -161,6 +158,20 @@ def _set(app: App, given: _Flags) -> list[str]:
     changes = [f"Changed the {name} from {old[name]} to {new[name]}." for name in new if old[name] != new[name]]
     changes += ["Resumed the off-site copies."] * status.HasField("suspended")
     return [*changes, *(f"Changed {name}." for name in answer.changed_credentials)] or ["No setting has changed."]
+
+
+def _refuse_unfinished_restore(app: App, status: pb.GetOffsiteStatusResponse) -> None:
+    """A restore cannot continue once its fabric has taken the target over."""
+    from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
+    from cloudless.ctl.resources.stub import Query
+    from cloudless.problems.rules.offsite_target import unfinished_restore
+
+    if status.lost_nodes:
+        raise FailedPrecondition(
+            "the restore of this fabric is not finished", reason="RestoreUnfinished", remedy="run its command again"
+        )
+    if problem := unfinished_restore(BUCKETS.items(app, Query(all_namespaces=True))[0]):
+        raise FailedPrecondition(problem.cause, reason=problem.reason, remedy=problem.next_step)
 
 
 def take_over(app: App) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from cloudless.api.v1 import bucket_pb2
-from cloudless.core.storage.bucket_access import REGION
+from cloudless.core.storage.bucket_access import CLI_KEY_NAME, REGION
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands.bucket import gateway
@@ -48,7 +48,7 @@ def connected(app: App, places: Iterable[Location], *, endpoint: str) -> Iterato
 
     for name in sorted({place.bucket for place in places}):
         STUB.get(app, app.namespace, name)  # a gateway would answer only AccessDenied for another namespace
-    request = bucket_pb2.IssueBucketKeyRequest(namespace=app.namespace, all_buckets=True, name="cloudlessctl")
+    request = bucket_pb2.IssueBucketKeyRequest(namespace=app.namespace, all_buckets=True, name=CLI_KEY_NAME)
     access = gateway.obtain(app, request, endpoint=endpoint)
     with (
         temporary_file(access.bundle.encode()) as bundle,

@@ -8,10 +8,12 @@ from unittest import mock
 import pytest
 
 from cloudless.api.v1.bucket_pb2 import Bucket, BucketSpec
+from cloudless.api.v1.offsite_pb2 import GetOffsiteStatusResponse
+from cloudless.api.v1.volume_pb2 import PersistentVolume
 from cloudless.backups.repository.manifest import Piece
 from cloudless.backups.repository.object_list import Listed, Version
 from cloudless.ctl.commands.backup import bucket_restore, fabric_restore
-from cloudless.errors import NotFound, Unavailable
+from cloudless.errors import FailedPrecondition, NotFound, Unavailable
 from cloudless.resources.snapshotschedule.model import EXEMPT
 
 CORS = [{"origins": ["https://example.org"], "methods": ["GET"]}]
@@ -86,3 +88,16 @@ def test_a_fabric_restore_drops_only_the_unreadable_versions_of_an_exempt_bucket
     client.delete_objects.assert_called_once_with(Bucket="cache", Delete=doomed)
     app.note.assert_called_once_with("warning: bucket cache is exempt from snapshots, so it has lost 1 object: 'a'")
     assert dict(buckets.put_metadata.call_args.args[2].labels) == {EXEMPT: "true"}
+
+
+def test_a_repeated_fabric_restore_does_not_call_a_lost_volume_restored(monkeypatch):
+    app, volumes = mock.Mock(), mock.Mock()
+    lost = PersistentVolume(metadata={"name": "db", "namespace": "shop"}, status={"phase": "VOLUME_PHASE_LOST"})
+    monkeypatch.setattr(fabric_restore, "status", lambda _: GetOffsiteStatusResponse(target={}))
+    monkeypatch.setattr(fabric_restore, "VOLUMES", volumes)
+    volumes.items.return_value = ([lost], 0)
+    with pytest.raises(FailedPrecondition, match="volume shop/db is still lost"):
+        fabric_restore.FabricRestore(app, mock.Mock()).run()
+    volumes.items.return_value = ([], 0)
+    fabric_restore.FabricRestore(app, mock.Mock()).run()
+    app.note.assert_called_once_with("note: the fabric's data is restored already")

@@ -10,6 +10,7 @@ from cloudless.backups.repository import app_copies
 from cloudless.backups.repository.about import About, external_key
 from cloudless.backups.repository.repository import Repository
 from cloudless.coordinator.apps.offsite import copying, saving
+from cloudless.coordinator.volumes.core.suspension import SuspendOffsiteTarget
 from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
 from cloudless.core.model import Role
 from cloudless.core.spec import Metadata
@@ -184,6 +185,17 @@ def test_a_new_password_gets_new_copies_and_a_failure_is_a_problem(ctl, backup, 
     assert "cannot copy app default/shop" in ctl("backup", "target", "--wait").err
     assert "OffsiteCopyFailed" in ctl("get", "problems", "-o", "json").out
     assert "has no off-site target" in ctl("backup", "target", "--remove").out
+
+
+def test_a_restored_fabric_takes_over_only_after_its_buckets_are_filled(ctl, control, backup):
+    """Afterwards the restore cannot continue, so the bucket would stay half empty."""
+    assert ctl("bucket", "create", "photos").code == backup("target").code == 0
+    control.propose(SuspendOffsiteTarget(5))
+    refused = ctl("backup", "target", "--take-over")
+    assert refused.code != 0
+    assert "bucket default/photos is incomplete" in refused.err
+    assert ctl("label", "bucket", "photos", "cloudless.dev/restoring-").code == 0
+    assert "Resumed the off-site copies" in ctl("backup", "target", "--take-over").out
 
 
 def test_a_clone_without_a_node_keeps_its_source_when_its_app_adopts_it(ctl, control, apply):

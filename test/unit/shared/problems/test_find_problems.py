@@ -8,6 +8,7 @@ import pytest
 
 from cloudless.api.v1 import (
     autoscaler_pb2,
+    bucket_pb2,
     control_pb2,
     ingress_pb2,
     notification_pb2,
@@ -239,6 +240,14 @@ LOCAL = ("disk", 1, 5)
 def test_a_good_backup_is_recent_complete_and_on_another_machine(coordinators: list[Any], reason: str | None) -> None:
     assert found(coordinators=coordinators) == ({f"backup///{reason}": "warning"} if reason else {})
     assert (good_backup(coordinators) is None) == bool(reason)
+
+
+def test_a_restored_fabric_is_told_to_fill_its_buckets_before_it_takes_over() -> None:
+    offsite = offsite_pb2.GetOffsiteStatusResponse(suspended={})
+    bucket = bucket_pb2.Bucket(metadata={"name": "photos", "namespace": "default"})
+    assert found(offsite=offsite, buckets=[bucket]) == {"backup///OffsiteSuspended": "warning"}
+    bucket.metadata.labels["cloudless.dev/restoring"] = "fabric"
+    assert found(offsite=offsite, buckets=[bucket]) == {"backup///RestoreUnfinished": "error"}
 
 
 def test_an_unreachable_target_is_not_said_to_have_no_backup() -> None:

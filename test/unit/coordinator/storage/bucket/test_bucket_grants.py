@@ -7,10 +7,13 @@ import pytest
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken, RevokeApiToken
 from cloudless.coordinator.access.secrets.master_keys import BeginRotation
+from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
 from cloudless.coordinator.core.commands import DeleteWorkload, PutUser, RevokeUser, UpdateNode
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
 from cloudless.coordinator.storage.buckets import grants, keys
 from cloudless.coordinator.storage.buckets.state import ConfigureBucket, DeleteBucket
+from cloudless.coordinator.volumes.core.protection import OffsiteTarget
+from cloudless.coordinator.volumes.core.suspension import SuspendOffsiteTarget
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.model import Feature, Role, RoleBinding, User
 from cloudless.core.replacing import replace
@@ -19,8 +22,10 @@ from cloudless.core.storage.bucket_access import ANONYMOUS_KEY, SITE_KEY
 from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.errors import CloudlessError
 from cloudless.resources.bucket.model import BucketKey, BucketSpec
+from cloudless.resources.bucket.snapshots import RESTORING
 from cloudless.resources.ingress.buckets import IngressBucket
 from cloudless.resources.ingress.model import INGRESS_LABEL, IngressRule, IngressSpec
+from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.testing.buckets import OWNER, add_key, put_bucket
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, refusal, service
 
@@ -151,6 +156,31 @@ def test_a_replica_has_its_bucket_on_a_capable_node_until_it_ends(fabric):
     assert outcome(fabric, key, node="worker") == UNKNOWN
     assert not grants.serves_buckets(fabric.state, "worker")
     accepted(fabric, DeleteBucket(NAMESPACE, "photos"))
+
+
+def test_only_the_restore_uses_a_bucket_that_a_restored_fabric_has_not_filled_yet(fabric):
+    """An app would take the missing objects for a first start, and what it wrote would take their place."""
+
+    def outcomes():
+        return [outcome(fabric, key) for key in (replica, "CLKBOB", ANONYMOUS_KEY, "CLOUDLESSCTL")]
+
+    def label(labels):
+        put = put_bucket("photos", BucketSpec(public_access="read"), namespace=NAMESPACE)
+        accepted(fabric, replace(put, metadata=replace(put.metadata, labels=labels)))
+
+    fabric.put("app", replace(service(replicas=1), bucket=BucketUse("photos")))
+    fabric.settle()
+    replica = grants.REPLICA_KEY_PREFIX + fabric.replicas("app")[0].id
+    target = OffsiteTarget(SnapshotDestination(endpoint="https://s3.example", bucket="backups", secret="offsite/a"))
+    accepted(fabric, bobs(), bobs("CLOUDLESSCTL"), SetOffsiteTarget(target))
+    label({RESTORING: "an empty bucket of a working fabric"})
+    assert outcomes() == ["photos"] * 4
+    accepted(fabric, SuspendOffsiteTarget(5))
+    assert outcomes() == ["ServiceUnavailable"] * 3 + ["photos"]
+    label({RESTORING: "the chosen snapshot"})
+    assert outcomes() == ["ServiceUnavailable"] * 3 + ["photos"]
+    label({})
+    assert outcomes() == ["photos"] * 4
 
 
 @pytest.mark.parametrize(("mode", "usable"), [("s3", {"CLKPHOTOS", ANONYMOUS_KEY}), ("site", {SITE_KEY})])
