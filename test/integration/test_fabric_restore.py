@@ -154,7 +154,7 @@ def world(tmp_path: Path) -> Iterator[tuple[Underlay, ExternalS3, str]]:
     build_postgres_image(files / "db.tar", "test.local/postgres:15")
     build_postgres_image(files / "web.tar", f"{BUILT_REGISTRY}/shop-web:1", variant="web")
     (files / "photo").write_bytes(PHOTO)
-    with Underlay(("old", "new")) as net, external_s3(tmp_path / "s3", address=net.gateway) as s3:
+    with Underlay(("old", "new", "peer")) as net, external_s3(tmp_path / "s3", address=net.gateway) as s3:
         s3.create_bucket("backups")
         (files / "s3.env").write_text(s3.credentials_file.read_text())
         target = f"s3://backups/home --endpoint {s3.endpoint} --credentials-file s3.env"
@@ -236,3 +236,47 @@ def test_over_ssh_it_spares_a_running_original_and_continues_after_interruptions
         until(is_pruned, what="the removal of the app's images", timeout_s=90)
         assert "restoring image" in home.ctl(f"backup restore-data {target} app/shop").stderr
         assert home.ctl(count).stdout == "2\n"
+
+
+@pytest.mark.soak
+def test_a_fabric_of_two_machines_returns_on_one_with_every_version_of_an_object(
+    world: tuple[Underlay, ExternalS3, str], tmp_path: Path
+) -> None:
+    (net, _, target), files = world, tmp_path / "files"
+
+    def aws(home: Home, line: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
+        client = 'AWS_EC2_METADATA_DISABLED=true AWS_MAX_ATTEMPTS=1 aws --endpoint-url "${AWS_ENDPOINT_URL:?}" s3api'
+        return home.ctl(f"bucket credentials notes >/var/tmp/key; . /var/tmp/key; {client} {line}", check=check)
+
+    def history(home: Home) -> tuple[list[tuple[str, str]], list[str]]:
+        found = json.loads(aws(home, "list-object-versions --bucket notes").stdout)
+        return [(each["Key"], each["ETag"]) for each in found["Versions"]], [e["Key"] for e in found["DeleteMarkers"]]
+
+    with new_machine(net, "old", tmp_path) as old, new_machine(net, "peer", tmp_path) as peer:
+        old.ctl("start --release release --skip-checks")
+        peer.machine.run("sh", "-c", old.ctl("join peer --dedicated").stdout, timeout_s=300)
+        old.ctl("wait node/peer --for ready")
+        old.ctl("cordon home")
+        deploy(old, files)
+        old.ctl("uncordon home")
+        old.ctl("bucket create notes --versioning")
+        for source, key in (("photo", "kept"), ("compose.yaml", "kept"), ("photo", "deleted")):
+            old.ctl(f"bucket cp {source} s3://notes/{key}")
+        old.ctl("bucket rm s3://notes/deleted")
+        until(lambda: "standby" in old.ctl("get volume shop-data -o json").stdout, what="a standby", timeout_s=120)
+        old.ctl(f"backup target {target} --wait --timeout 5m")
+        before = history(old)
+    assert ([key for key, _ in before[0]], before[1]) == (["deleted", "kept", "kept"], ["deleted"])
+
+    with new_machine(net, "new", tmp_path) as home:
+        said = home.ctl(f"start --recover {target} --release release --skip-checks").stderr
+        assert "node/peer was lost" in said
+        assert history(home) == before
+        assert home.ctl("compose exec -T db psql -U postgres -Atc 'select count(*) from orders'").stdout == "2\n"
+
+        home.ctl("label bucket notes cloudless.dev/restoring=interrupted")
+        assert "(ServiceUnavailable)" in aws(home, "put-object --bucket notes --key kept", check=False).stderr
+        assert "RestoreUnfinished" in home.ctl("get problems -o json", check=False).stdout
+        home.ctl("label bucket notes cloudless.dev/restoring-")
+        home.ctl("backup target --take-over --wait --timeout 5m")
+        assert history(home) == before
