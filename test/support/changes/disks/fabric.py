@@ -104,12 +104,12 @@ class DiskFabric(SnapshotFabric):
         return self.stores[status.node_id].directory(status.uid) / images.MOUNT / images.DATA
 
     def files_of(self, name: str) -> Files:
-        """Nothing if its file system is gone or has failed."""
+        """Nothing if its file system is gone, has failed, or could not be created."""
         status = self.volume(name).status
         stored = self.disks[status.node_id].get(status.uid)
         return (
             {}
-            if stored is None or stored.broken
+            if stored is None or stored.broken or status.uid not in self.stores[status.node_id].uids()
             else {each.name: each.read_bytes() for each in self.data(name).iterdir() if not each.is_dir()}
         )
 
