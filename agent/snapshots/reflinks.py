@@ -95,6 +95,10 @@ class Clones:
         """The ranges of a frozen file that its clone has too."""
         return _shared_ranges(original, self._extents[inode]) if inode in self._extents else []
 
+    def extent_count(self) -> int:
+        """The number of extents in the files that `add` has cloned."""
+        return sum(map(len, self._extents.values())) // 3
+
     def put(self, inode: int, clone: int) -> None:
         """Takes over the descriptor."""
         self.release(inode)

@@ -1,7 +1,8 @@
 """Keeps the clones of a standby's last round open, so that the next round reads only the extents that differ from them.
 
 Clones have no name, so they vanish with the agent. A block that is rewritten meanwhile takes space twice. They are
-therefore released before the file system fills up, when no round follows, and when the volume is unmounted.
+therefore released before the file system fills up, under a heavy load of writes, when no round follows, and when the
+volume is unmounted.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ import threading
 import time
 from pathlib import Path
 from typing import Final, NamedTuple
+
+from cloudless.agent.volumes.write_load import WriteLoad
 
 FILES_MAX: Final = 64
 # The free space that clones need, in multiples of a floor. Held clones only save reading, so they go before those of a
@@ -29,10 +32,18 @@ _MESSAGE_BYTES_MAX: Final = 2**16
 class Held(NamedTuple):
     token: str  # of the round whose moment they have
     clones: dict[int, int]  # descriptors, by the inode of the original
+    is_busy: bool = False  # clones were given up under a heavy load, and no round has seen its end
+
+
+class _Holding(NamedTuple):
+    held: Held
+    until_s: float
+    load: WriteLoad
 
 
 _lock: Final = threading.Lock()
-_held: Final[dict[Path, tuple[Held, float]]] = {}  # by mount point, with the time at which they expire
+_held: Final[dict[Path, _Holding]] = {}  # by mount point
+_busy: Final[set[Path]] = set()
 _watching: Final = threading.Lock()
 
 
@@ -45,8 +56,9 @@ def has_space(descriptor: int, *, factor: int) -> bool:
 
 def send(channel: socket.socket, held: Held) -> None:
     """Passes them between the agent and a worker, on a datagram socket. The caller still closes its own."""
-    if held.clones:
-        socket.send_fds(channel, [json.dumps([held.token, list(held.clones)]).encode()], list(held.clones.values()))
+    if held.clones or held.is_busy:
+        message = json.dumps([held.token, list(held.clones), held.is_busy]).encode()
+        socket.send_fds(channel, [message], list(held.clones.values()))
 
 
 def receive(channel: socket.socket) -> Held:
@@ -54,31 +66,46 @@ def receive(channel: socket.socket) -> Held:
     channel.setblocking(False)
     with contextlib.suppress(BlockingIOError):
         message, descriptors, _, _ = socket.recv_fds(channel, _MESSAGE_BYTES_MAX, FILES_MAX)
-        token, inodes = json.loads(message)
+        token, inodes, is_busy = json.loads(message)
         for each in descriptors:
             os.set_inheritable(each, False)
-        return Held(token, dict(zip(inodes, descriptors, strict=False)))  # fewer arrive at the limit of open files
+        # Fewer descriptors arrive at the limit of open files.
+        return Held(token, dict(zip(inodes, descriptors, strict=False)), is_busy)
     return Held("", {})
 
 
 def hold(mount: Path, held: Held) -> None:
     release(mount)
-    if held.clones:
-        with _lock:
-            _held[mount] = held, time.monotonic() + _HOLD_S
+    with _lock:
+        if held.is_busy:
+            _busy.add(mount)
+        if held.clones:
+            _held[mount] = _Holding(held, time.monotonic() + _HOLD_S, WriteLoad(_size_bytes(held)))
             if _watching.acquire(blocking=False):
                 threading.Thread(target=_watch, name="held-clones", daemon=True).start()
 
 
 def release(mount: Path, *, to: socket.socket | None = None) -> None:
     with _lock:
-        held, _ = _held.pop(mount, (Held("", {}), 0.0))
+        held = _held.pop(mount).held if mount in _held else Held("", {})
+        held = held._replace(is_busy=mount in _busy)
+        _busy.discard(mount)
     try:
         if to is not None:
             send(to, held)
     finally:
-        for each in held.clones.values():
-            os.close(each)
+        _close(held)
+
+
+def _close(held: Held) -> None:
+    for each in held.clones.values():
+        os.close(each)
+
+
+def _size_bytes(held: Held) -> int:
+    with contextlib.suppress(OSError):
+        return sum(os.fstat(each).st_size for each in held.clones.values())
+    return 0  # the file system has failed, which the watcher finds too
 
 
 def _watch() -> None:
@@ -88,14 +115,19 @@ def _watch() -> None:
             if not _held:
                 _watching.release()
                 return
-            unwanted = [mount for mount, (held, until_s) in _held.items() if not _may_stay(held, until_s)]
-        for mount in unwanted:
-            release(mount)
+            unwanted = [_held.pop(mount).held for mount in list(_held) if not _may_stay(mount)]
+        for held in unwanted:
+            _close(held)
 
 
-def _may_stay(held: Held, until_s: float) -> bool:
-    clone = next(iter(held.clones.values()))
+def _may_stay(mount: Path) -> bool:
+    held, until_s, load = _held[mount]
+    clone, now_s = next(iter(held.clones.values())), time.monotonic()
     with contextlib.suppress(OSError):
         os.fstat(clone)  # fails once the file system has, which can be mounted again only without them
-        return time.monotonic() < until_s and has_space(clone, factor=SPACE_TO_HOLD)
+        usage = os.fstatvfs(clone)
+        if load.is_heavy(usage.f_bavail * usage.f_frsize, now_s=now_s):
+            _busy.add(mount)
+            return False
+        return now_s < until_s and has_space(clone, factor=SPACE_TO_HOLD)
     return False

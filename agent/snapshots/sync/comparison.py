@@ -76,10 +76,10 @@ class Comparison:
 
     def send(
         self, file: int, size: int, segments: Sequence[Segment], *, kept: list[Range], recording: Recording | None
-    ) -> None:
-        """Sends the blocks in which the file differs from its copy. `segments`: all its data.
+    ) -> int:
+        """Sends the blocks in which the file differs from its copy, and returns their bytes. `segments`: all its data.
         `kept`: whole blocks that are not read, and stay as the copy has them."""
-        index = self._index
+        index, changed_bytes = self._index, 0
         covered = [_rounded(each.start, each.end) for each in segments] + [(_rounded(0, size)[1], 2**63)]
         for start, end in without(list(index.groups(file)), blocks.merged(sorted(covered + kept))):
             self._compare(file, start, None, blocks.HOLE * ((end - start) // blocks.BLOCK_BYTES))
@@ -87,11 +87,12 @@ class Comparison:
         for part, group in itertools.groupby(pieces, lambda piece: piece[0] // blocks.GROUP_BYTES):
             with index.editing(file, part):
                 for offset, data in group:
-                    self._compare(file, offset, data, found := blocks.digests(data, index.seed))
+                    changed_bytes += self._compare(file, offset, data, found := blocks.digests(data, index.seed))
                     if recording is not None:
                         recording.add(offset, data, found)
                     self._progress.done_bytes += len(data)
             self._pace.give_way()
+        return changed_bytes
 
     def read(self, path: Parents, start: int, end: int) -> bytes:
         """What the copy has there, in one group."""
@@ -101,11 +102,14 @@ class Comparison:
     def flush(self) -> None:
         self._batch.flush()
 
-    def _compare(self, file: int, offset: int, data: bytes | None, new: bytes) -> None:
+    def _compare(self, file: int, offset: int, data: bytes | None, new: bytes) -> int:
+        changed_bytes = 0
         if (old := self._index.exchange(file, offset, new)) != new:
             self.written.add(file)
             for record in differences(file, offset, data, old=old, new=new):
                 self._batch.add(record)
+                changed_bytes += len(record.data)
+        return changed_bytes
 
     def _send(self, frame: wire.Frame) -> None:
         self._link.send(frame)

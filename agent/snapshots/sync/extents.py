@@ -2,6 +2,9 @@
 
 A round keeps the clone that it read, with only the blocks that the copy now has. Every later write goes to a new block.
 The next round clones those into it, and reads only them.
+
+Such a copy on write costs far more than reading the block, and fragments the file. So no clone is kept while a heavy
+load of writes lasts (see `write_load`), or once more extents would endanger the pause, which lists them all.
 """
 
 from __future__ import annotations
@@ -19,6 +22,8 @@ from cloudless.agent.snapshots.tree import Range, allocated, punch_hole, without
 from cloudless.agent.volumes import held_clones
 
 FILE_BYTES_MIN: Final = 32 * 2**20  # reading less takes no longer than a process needs to start
+_CALM_SHARE_MAX: Final = 1 / 16  # a heavy load has ended when no large file has changed by more in one round
+PAUSE_MS_PER_EXTENT: Final = 0.01  # about three times what listing one takes
 
 
 class EarlierClones:
@@ -27,6 +32,7 @@ class EarlierClones:
     def __init__(self, top: int, agent: socket.socket) -> None:
         held = held_clones.receive(agent)
         self._agent, self._token = agent, held.token
+        self.was_busy, self._is_busy = held.is_busy, False
         self._clones = reflinks.Clones(top, space_factor=held_clones.SPACE_TO_HOLD)
         for inode, clone in held.clones.items():
             self._clones.put(inode, clone)
@@ -49,9 +55,12 @@ class EarlierClones:
     def release(self, inode: int) -> None:
         self._clones.release(inode)
 
-    def keep(self, status: os.stat_result, clone: int | None, segments: Sequence[Segment]) -> None:
+    def keep(self, status: os.stat_result, clone: int | None, segments: Sequence[Segment], changed_bytes: int) -> None:
         """Call when a file has been sent from these segments."""
         if clone is None or allocated(status) < FILE_BYTES_MIN:
+            return
+        if self.was_busy and changed_bytes > _CALM_SHARE_MAX * allocated(status):
+            self._is_busy = True
             return
         # The application could clone a replaced block back into the file, where it must not pass for the copy's.
         try:
@@ -65,7 +74,12 @@ class EarlierClones:
     def commit(self, token: str, listing: Listing) -> None:
         """Without it, the next round has none."""
         present = [each for each in self._clones.descriptors().items() if listing.paths_of(each[0])]
-        held_clones.send(self._agent, held_clones.Held(token, dict(present[-held_clones.FILES_MAX :])))
+        held_clones.send(self._agent, held_clones.Held(token, dict(present[-held_clones.FILES_MAX :]), self._is_busy))
+
+
+def may_fragment(clones: reflinks.Clones, pause_ms_max: int) -> bool:
+    """Whether the longest permitted pause has room for more extents of these files."""
+    return clones.extent_count() * PAUSE_MS_PER_EXTENT <= pause_ms_max
 
 
 def unchanged(clones: reflinks.Clones, inode: int, segments: Sequence[Segment]) -> list[Range]:

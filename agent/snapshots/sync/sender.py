@@ -20,7 +20,7 @@ from typing import Final
 from cloudless.agent.snapshots import blocks, damage, inspection, moment, notes, reflinks, repair, staging
 from cloudless.agent.snapshots.checksums import BadBlock, Finding
 from cloudless.agent.snapshots.file_cache import file_clock_ns, is_before
-from cloudless.agent.snapshots.freezer import Freezer
+from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX, Freezer
 from cloudless.agent.snapshots.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
@@ -59,7 +59,8 @@ class Sender:
     def __post_init__(self) -> None:
         self._tree, self._checksums = self.listing.tree, self.inspector.checksums
         self._is_awaited = self.task.moving or self.task.stopped or self.task.ahead or self.task.repair
-        pace = Pace(0 if self._is_awaited else REST_S_MAX)
+        # Under a heavy load, each rest would only prolong the copies on write beside the round's own clones.
+        pace = Pace(0 if self._is_awaited or self.earlier.was_busy else REST_S_MAX)
         self._comparison = Comparison(self.link, self.index, self.progress, pace)
         self._sent: dict[int, str] = {}  # by inode: the stamp at which the target has all blocks of a file
 
@@ -166,14 +167,16 @@ class Sender:
             self.listing, self.freezer, self.inspector, self.volume, self._lacks, earlier=self.earlier.take
         ) as taken:
             self.progress.begin("sending", sum(part.end - part.start for one in taken.files for part in one.segments))
+            keeps = extents.may_fragment(taken.clones, self.task.max_pause_ms or PAUSE_MS_MAX)
             for path, status, segments in taken.files:
                 try:
                     same = extents.unchanged(taken.clones, status.st_ino, segments)
                     self.progress.total_bytes -= sum(end - start for start, end in same)
-                    self._send_file(path, status, segments, taken.barrier_ns, same=same)
+                    changed_bytes = self._send_file(path, status, segments, taken.barrier_ns, same=same)
                 finally:
                     taken.clones.check()
-                self.earlier.keep(status, taken.clones.get(status.st_ino), segments)
+                if keeps:
+                    self.earlier.keep(status, taken.clones.get(status.st_ino), segments, changed_bytes)
                 taken.clones.release(status.st_ino)
         listing = self._known()
         racing = [path for path, status in self.listing.statuses.items() if not is_before(status, taken.barrier_ns)]
@@ -198,8 +201,8 @@ class Sender:
 
     def _send_file(
         self, path: Parents, status: os.stat_result, segments: list[Segment], barrier_ns: int, *, same: list[Range]
-    ) -> None:
-        """Where the file is damaged and the copy is not, the copy stays as it is."""
+    ) -> int:
+        """Where the file is damaged and the copy is not, the copy stays as it is. Returns the bytes that differed."""
         self.earlier.release(status.st_ino)
         finding, kept = self.inspector.examine(path, status), same
         if finding is not None:
@@ -209,11 +212,12 @@ class Sender:
                 blocks.without(segments, inspection.unreadable(finding)),
             )
         with self.inspector.recording(status, whole=is_before(status, barrier_ns)) as recording:
-            self._comparison.send(
+            changed_bytes = self._comparison.send(
                 status.st_ino, status.st_size, segments, kept=kept, recording=None if same else recording
             )
             if same and recording is not None:  # the index has the digests of the blocks that were not read
                 recording.adopt(self.index.digests(status.st_ino))
+        return changed_bytes
 
     def _copy_has(self, inode: int, block: BadBlock) -> bool:
         return self.index.digest(inode, block.offset) == block.good

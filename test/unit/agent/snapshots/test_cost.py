@@ -11,6 +11,8 @@ import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
+from unittest import mock
 
 import pytest
 
@@ -22,6 +24,7 @@ from cloudless.agent.snapshots.sync import extents, pacing
 from cloudless.agent.snapshots.tree import Tree, punch_hole
 from cloudless.agent.volumes import held_clones
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.agent.volumes.write_load import WriteLoad
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.files import opened
@@ -254,21 +257,65 @@ def test_a_pause_that_is_too_long_names_missing_space(
     assert remedy in raised.value.remedy
 
 
-@pytest.mark.parametrize("every", [2, 8])
-def test_a_round_reads_what_changed_however_much_that_is(
-    table: Pair, monkeypatch: pytest.MonkeyPatch, every: int
-) -> None:
-    path, read, pread = table.source / "table", [], os.pread
-    monkeypatch.setattr(os, "pread", lambda file, length, at: (read.append(length), pread(file, length, at))[1])
-    for step in range(3):
-        pages = range(step * 8192, 8 * MIB, every * 8192)
-        with opened(path, os.O_WRONLY) as file:
-            for offset in pages:
-                os.pwrite(file, bytes([step + 1]) * 8192, offset)
-        read.clear()
+class Rewrite(NamedTuple):
+    changed_bytes: int
+    read_bytes: int  # by the round
+    was_in_place: bool
+
+
+def rewrite_pages(table: Pair, *, every: int, step: int) -> Rewrite:
+    """Changes some pages of the table as a database does, and has a round."""
+    pages, read, pread = range(step * 8192, 8 * MIB, every * 8192), [], os.pread
+    with opened(table.source / "table", os.O_WRONLY) as file:
+        before = [each[:3] for each in linux.extents(file)]
+        for offset in pages:
+            os.pwrite(file, bytes([step + 1]) * 8192, offset)
+        os.fsync(file)
+        was_in_place = [each[:3] for each in linux.extents(file)] == before
+    with mock.patch.object(os, "pread", lambda file, length, at: (read.append(length), pread(file, length, at))[1]):
         table.round()
-        assert len(pages) * 8192 <= sum(read) <= len(pages) * 8192 + 4096
-        table.assert_equal()
+    table.assert_equal()
+    return Rewrite(len(pages) * 8192, sum(read), was_in_place)
+
+
+@pytest.mark.parametrize("every", [2, 8])
+def test_a_round_reads_what_changed_however_much_that_is(table: Pair, every: int) -> None:
+    for step in range(3):
+        changed_bytes, read_bytes, _ = rewrite_pages(table, every=every, step=step)
+        assert changed_bytes <= read_bytes <= changed_bytes + 4096
+
+
+@pytest.mark.parametrize(
+    ("held_mib", "mib_per_s", "seconds", "is_heavy"),
+    [(5000, 20, 6, True), (5000, 20, 3, False), (5000, 8, 60, False), (5000, 600, 1, False), (50, 1, 60, False)],
+)
+def test_only_fast_and_lasting_writes_are_a_heavy_load(
+    held_mib: int, mib_per_s: int, seconds: int, is_heavy: bool
+) -> None:
+    load = WriteLoad(held_mib * MIB)
+    free_bytes = (2**40 - min(tick, 10 * seconds) * mib_per_s * MIB // 10 for tick in range(700))
+    assert any(load.is_heavy(each, now_s=tick / 10) for tick, each in enumerate(free_bytes)) == is_heavy
+
+
+def test_a_heavy_load_is_spared_the_copies_on_write_until_it_calms_down(
+    table: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(WriteLoad, "is_heavy", lambda *_, **__: True)
+        until(lambda: table.source.parent not in held_clones._held)
+    assert [rewrite_pages(table, every=8, step=step).was_in_place for step in range(3)] == [True] * 3
+    assert rewrite_pages(table, every=100, step=3).was_in_place
+    changed_bytes, read_bytes, _ = rewrite_pages(table, every=2, step=4)
+    assert read_bytes <= changed_bytes + 4096
+    assert not rewrite_pages(table, every=8, step=5).was_in_place
+
+
+def test_rounds_stop_fragmenting_a_volume_before_its_pause_gets_too_long(
+    table: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(extents, "PAUSE_MS_PER_EXTENT", 400)  # which allows 300 extents
+    in_place = [rewrite_pages(table, every=16, step=2 * step).was_in_place for step in range(5)]
+    assert in_place == [False, False, False, True, True]
 
 
 @pytest.mark.parametrize("seed", range(max(2, repetitions(40))))
@@ -340,3 +387,12 @@ def test_a_growing_file_leaves_the_free_space_to_clones(store: VolumeStore) -> N
         for _ in range(40):
             file.write(bytes(MIB))
         assert os.fstat(file.fileno()).st_blocks * 512 < 41 * MIB
+
+
+def test_under_a_heavy_load_only_the_standby_rests(table: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    resting = set()
+    monkeypatch.setattr(pacing.Pace, "give_way", lambda self: self.left_s and resting.add(threading.get_ident()))
+    held_clones.hold(table.source.parent, held_clones.Held("", {}, is_busy=True))
+    overwrite(table.source / "table", 0, b"a row")
+    table.round()
+    assert (len(resting), threading.get_ident() in resting) == (1, False)
