@@ -126,6 +126,7 @@ def test_a_database_and_a_bucket_serve_a_load_without_an_oom_kill(
     start_database(node)
     bucket.wait_writable()  # an idle storage process may have exited meanwhile
     show("the database is ready")
+    assert "Mi of memory, and needs" in node.ctl("describe", "volume", "data").stdout, "default snapshots do not fit"
     before, available = instances(node), []
     with ThreadPoolExecutor(len(OBJECT_BYTES) + 1) as pool:
         pgbench = pool.submit(in_database, node, f"pgbench --client 4 --time {LOAD_S}")

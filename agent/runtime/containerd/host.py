@@ -27,6 +27,8 @@ from cloudless.resources.volume import thin
 
 _NO_INIT = "no static init is installed: install the package tini or catatonit"
 _NET_ADMIN, _SYS_ADMIN = "CAP_NET_ADMIN", "CAP_SYS_ADMIN"
+# A fabric's only stable node runs the coordinator too. With a gateway and a snapshot's process, less memory stalls it.
+_LOCAL_SNAPSHOTS_MIB_MIN = 700
 
 
 def detect(*, architecture: str, cgroup_prefix: str) -> Host:
@@ -62,6 +64,10 @@ def own_capabilities() -> tuple[str, ...]:
         if line.startswith("CapBnd:"):
             return security.host_capabilities(int(line.split()[1], 16))
     return ()
+
+
+def memory_bytes() -> int:
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def seccomp_available() -> bool:
@@ -131,7 +137,7 @@ def features(
         _unless(thin.FEATURE, filesystems.why_no_pool(), "in a shared XFS pool"),
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
         _unless(volume_tasks.CHECK_FEATURE, no_volumes or _why_no_snapshots(), "of a sample"),
-        _unless(volume_tasks.LOCAL_FEATURE, no_volumes or _why_no_snapshots(), "on this node alone"),
+        _unless(volume_tasks.LOCAL_FEATURE, no_volumes or _why_no_local_snapshots(), "on this node alone"),
         _unless(volume_tasks.FILES_FEATURE, no_volumes or _why_no_snapshots(), "listed and copied by path"),
         _unless(SCRUB_FEATURE, no_volumes or _why_no_snapshots(), "against the checksums of their blocks"),
         _unless(MEND_FEATURE, no_volumes or _why_no_snapshots(), "from snapshots, in a failover"),
@@ -205,6 +211,13 @@ def _unless(name: str, why_not: str, detail: str) -> Feature:
 def _why_no_snapshots() -> str:
     absent = [name for name in ("blake3", "pyfastcdc", "xxhash") if importlib.util.find_spec(name) is None]
     return f"the Python package {absent[0]} is not installed" if absent else ""
+
+
+def _why_no_local_snapshots() -> str:
+    memory_mib = memory_bytes() // 2**20
+    if memory_mib < _LOCAL_SNAPSHOTS_MIB_MIN:
+        return f"it has {memory_mib}Mi of memory, and needs {_LOCAL_SNAPSHOTS_MIB_MIN}Mi to take them beside its apps"
+    return _why_no_snapshots()
 
 
 def _feature(name: str, available: bool, detail: str, why_not: str) -> Feature:

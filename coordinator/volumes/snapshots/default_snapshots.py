@@ -38,7 +38,7 @@ def obstacle(state: State, volume: PersistentVolume) -> str:
     snapshots need neither, because only their keepers get them."""
     is_local = keepers.is_alone(state, volume)
     if not is_local and latest_standby(state, volume) is None:
-        return AWAITS_STANDBY
+        return keepers.own_obstacle(state, volume) or AWAITS_STANDBY
     if len(state.table(VolumeSnapshot)) >= SNAPSHOTS_MAX // 2:
         return f"the fabric has half of its limit of {SNAPSHOTS_MAX} snapshots"
     namespace, members = volume.metadata.namespace, _members(state, volume)

@@ -76,14 +76,28 @@ def has_room(state: State, holder: Holder, limit: Limit, more_bytes: int = 0) ->
 
 def is_alone(state: State, volume: PersistentVolume) -> bool:
     """Returns whether the volume's node can keep its snapshots, and no other stable node may have its data."""
-    namespace, own = volume.metadata.namespace, state.nodes.get(volume.status.node_id)
+    own = state.nodes.get(volume.status.node_id)
     if own is None or level(state) < READ_BACK_SCHEMA or not own.device.has_feature(LOCAL_FEATURE):
         return False
     if (holder := holders(state).get(own.id)) is None or not holder.capacity_bytes:
         return False
+    return not _has_second_node(state, volume)
+
+
+def own_obstacle(state: State, volume: PersistentVolume) -> str:
+    """Returns the reason that the volume's only stable node gives for keeping no snapshots, or an empty string."""
+    own = state.nodes.get(volume.status.node_id)
+    feature = next((each for each in own.device.features if each.name == LOCAL_FEATURE), None) if own else None
+    if feature is None or feature.available or _has_second_node(state, volume):
+        return ""
+    return f"node {volume.status.node_id} cannot keep them without a second stable node: {feature.detail}"
+
+
+def _has_second_node(state: State, volume: PersistentVolume) -> bool:
+    namespace = volume.metadata.namespace
     users = mounts.governing(state, namespace, volume.metadata.name)
-    stable = (each for each in state.nodes.values() if each is not own and lent_bytes(each) and not node_flaw(each))
-    return all(broken_rule(each, namespace, users) for each in stable)
+    others = (each for each in state.nodes.values() if each.id != volume.status.node_id)
+    return any(lent_bytes(each) and not node_flaw(each) and not broken_rule(each, namespace, users) for each in others)
 
 
 def begins_locally(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -> bool:

@@ -15,6 +15,7 @@ from cloudless.agent.runtime.containerd import host, stats
 from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, init, profiles, spec
 from cloudless.core.model import Feature
 from cloudless.core.spec import ResourceAmounts, Resources
+from cloudless.core.storage import volume_tasks
 from cloudless.findings import missed
 from cloudless.testing.missing import require_program
 
@@ -206,3 +207,13 @@ def test_an_operators_own_denial_of_a_device_stays(kernel: Path) -> None:
     (kernel / "override").write_text("profile cloudless-default {\n  deny /dev/sd* rwklx,\n  deny /dev/sda w,\n}\n")
     apparmor.DefaultProfile().for_devices(["/dev/sda"])
     assert denied_devices((kernel / "input").read_text()) == {"/dev/sda"}
+
+
+@pytest.mark.parametrize(("memory_mib", "takes"), [(457, False), (960, True)])
+def test_a_small_device_takes_no_default_snapshots_on_its_own(tmp_path, monkeypatch, memory_mib, takes):
+    monkeypatch.setattr(host, "memory_bytes", lambda: memory_mib * 2**20)
+    monkeypatch.setattr(host.filesystems, "why_unavailable", lambda: "")
+    found = features(tmp_path)
+    assert found[volume_tasks.FEATURE].available
+    assert found[volume_tasks.LOCAL_FEATURE].available == takes
+    assert takes or "457Mi of memory" in found[volume_tasks.LOCAL_FEATURE].detail

@@ -8,13 +8,14 @@ from cloudless.coordinator.volumes.core import at_stake
 from cloudless.coordinator.volumes.core.snapshots import flaw_of, held_by, repository_of
 from cloudless.coordinator.volumes.core.table import DeleteVolume
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
-from cloudless.coordinator.volumes.snapshots import keepers
+from cloudless.coordinator.volumes.snapshots import default_snapshots, keepers
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
 from cloudless.core import spec as s
 from cloudless.core.model import DeviceClass, Feature, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.core.storage.volume_tasks import LOCAL_FEATURE
+from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeRepository
@@ -68,6 +69,16 @@ def test_one_node_alone_takes_snapshots():
 @pytest.mark.parametrize("older", [{"schema": 18}, {"server": syncer()}])
 def test_none_is_taken_until_the_coordinators_and_the_agent_can_keep_it_on_its_node(older):
     assert home(**older).snapshots() == {}
+
+
+def test_a_node_that_cannot_take_them_says_why_until_a_second_stable_node_joins():
+    small = replace(syncer(), features=(*syncer().features, Feature(LOCAL_FEATURE, False, "it has little memory")))
+    fabric = home(None, server=small)
+    assert fabric.snapshots() == {}
+    why = default_snapshots.obstacle(fabric.state, fabric.volume("data"))
+    assert why == "node nas cannot keep them without a second stable node: it has little memory"
+    fabric.join("second", info=SERVER)
+    assert default_snapshots.obstacle(fabric.state, fabric.volume("data")) == AWAITS_STANDBY
 
 
 @pytest.mark.parametrize(
