@@ -23,7 +23,7 @@ from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.accept import accept_node
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
-from cloudless.ctl.resources.node.chunks import describe_chunks, held_chunks, local_snapshots, refuse_last_copy
+from cloudless.ctl.resources.node.chunks import describe_chunks, held_chunks, refuse_last_copy
 from cloudless.ctl.resources.node.data import HeldVolume, erased_with_replicas, volumes_on
 from cloudless.ctl.resources.node.drain import Drain
 from cloudless.ctl.resources.node.resource import NODE, exact_node
@@ -288,7 +288,7 @@ def _remove(app: App, name: str, consent: control_pb2.RemoveNodeRequest) -> _Rem
     request = control_pb2.RemoveNodeRequest(id=name)
     request.MergeFrom(consent)
     try:
-        if not consent.abandon_objects and not (chunks and local_snapshots(app, name)):  # the coordinator names those
+        if not consent.abandon_objects:
             refuse_last_copy(name, chunks)
         rpc.RemoveNode(app.client, request)
     except CloudlessError as error:

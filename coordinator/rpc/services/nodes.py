@@ -87,8 +87,8 @@ class Nodes(NetworkProbes):
         self._check_known(request.id)
         removal = RemoveNode(request.id, request.force, request.abandon_volumes)
         stakes = [] if self._backend.remembers() else await stakes_of(self._backend, removal)
-        refusal = at_stake.snapshots_refusal(self._backend.state, request.id) or at_stake.objects_refusal(stakes)
-        if refusal and not request.abandon_objects:
+        refusal = at_stake.snapshots_refusal(self._backend.state, request.id, abandons_volumes=request.abandon_volumes)
+        if (refusal := refusal or at_stake.objects_refusal(stakes)) and not request.abandon_objects:
             raise refusal
         if not request.abandon_images and (refusal := image_copies.removal_refusal(self._backend.state, request.id)):
             raise refusal

@@ -17,6 +17,7 @@ from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated import image_volumes
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot, local_remedy
 from cloudless.wording import listed
@@ -183,12 +184,22 @@ def refusal(stakes: Iterable[Stake], *, flag: str = "--erase-data") -> FailedPre
     )
 
 
-def snapshots_refusal(state: State, node_id: str) -> FailedPrecondition | None:
-    """Returns why a node is not removed unless the caller abandons objects: no other that is present has a snapshot."""
+def snapshots_refusal(state: State, node_id: str, *, abandons_volumes: bool = False) -> FailedPrecondition | None:
+    """Returns why a node is not removed unless the caller abandons objects: no other that is present has a snapshot.
+
+    Nobody asked for a default snapshot, so the consent for the volumes covers it where its volume is lost with it, and
+    on a dead node that took it."""
+    volumes, gives_up_own = state.table(PersistentVolume), abandons_volumes and not state.is_ready(node_id)
+
+    def goes_with_volumes(snapshot: VolumeSnapshot) -> bool:
+        volume = volumes.get((snapshot.metadata.namespace, snapshot.spec.volume))
+        is_here = volume is None or volume.status.node_id == node_id
+        return is_default(snapshot) and (is_here or (gives_up_own and snapshot.status.node_id == node_id))
+
     names = [
         "/".join(key)
         for key, each in sorted(state.table(VolumeSnapshot).items())
-        if is_usable(each) and node_id in (nodes := held_by(state, each))
+        if is_usable(each) and node_id in (nodes := held_by(state, each)) and not goes_with_volumes(each)
         if not any(state.is_ready(other) for other in nodes if other != node_id)
     ]
     what = f"node {node_id} has the only available copy of the snapshots {listed(names)}"

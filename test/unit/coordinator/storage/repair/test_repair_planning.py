@@ -14,6 +14,8 @@ from cloudless.coordinator.storage.repair.fleet import (
     vanished_together,
 )
 from cloudless.coordinator.storage.repair.planning import Copy
+from cloudless.coordinator.storage.repair.queries import Chunk
+from cloudless.coordinator.storage.repair.survey import Survey
 from cloudless.core.model import NodePresence
 from cloudless.core.storage.chunk_placement import Holder
 from cloudless.core.storage.volume_tasks import RepositoryKeeper
@@ -178,3 +180,11 @@ KEPT = Redundancy(1, keepers=(RepositoryKeeper("a"), RepositoryKeeper("b"), Repo
 )
 def test_only_keepers_get_a_copy_and_others_lose_theirs_once_a_keeper_has_verified_it(text, nodes, expected):
     assert decide(text, KEPT, nodes) == expected
+
+
+@pytest.mark.parametrize(("policy", "sole"), [(HOT, 1), (KEPT, 0)])
+def test_the_chunks_of_local_snapshots_are_not_counted_as_last_copies_of_objects(policy, sole):
+    survey = Survey(Fleet(fleet("a").members, {1: policy}), NOW_MS)
+    survey.add([Chunk(CHUNK, SIZE, [1], rows("a"))], lambda *_: ())
+    (holder,) = survey.health([], b"").holders
+    assert (holder.chunks, holder.sole) == (1, sole)

@@ -177,6 +177,39 @@ def test_the_removal_of_the_last_keeper_names_the_snapshots_of_a_deleted_volume(
     assert at_stake.snapshots_refusal(fabric.state, "nas") is None
 
 
+def test_default_snapshots_need_no_consent_beside_that_for_their_volume():
+    fabric = home(None)
+    assert fabric.snapshots()
+    assert at_stake.snapshots_refusal(fabric.state, "nas") is None
+    fabric.snapshot("data", "mine")
+    refusal = at_stake.snapshots_refusal(fabric.state, "nas", abandons_volumes=True)
+    assert refusal.message.endswith(f"the snapshots {NAMESPACE}/mine")
+
+
+def test_the_default_snapshots_of_an_absent_servers_volume_keep_the_laptop_from_being_removed():
+    fabric = home()
+    copy(fabric)
+    fabric.set_state("nas", NodeState.LOST)
+    assert at_stake.snapshots_refusal(fabric.state, "laptop", abandons_volumes=True) is not None
+
+
+@pytest.mark.parametrize(
+    ("state", "abandons", "is_refused"),
+    [(NodeState.READY, True, True), (NodeState.LOST, False, True), (NodeState.LOST, True, False)],
+)
+def test_the_default_snapshots_that_a_volume_has_left_behind_are_given_up_only_with_a_dead_node(
+    state, abandons, is_refused
+):
+    fabric = home(None)
+    fabric.join("new", info=SERVER)
+    hold(fabric, "new")
+    fabric.drain("nas")
+    fabric.advance(HOUR)
+    assert fabric.volume("data").status.node_id == "new"
+    fabric.set_state("nas", state)
+    assert (at_stake.snapshots_refusal(fabric.state, "nas", abandons_volumes=abandons) is not None) == is_refused
+
+
 def test_a_drained_node_leaves_the_snapshots_of_a_deleted_volume_to_a_keeper_that_is_present():
     fabric = leftover(LAPTOP)
     fabric.set_state("laptop", NodeState.LOST)
