@@ -177,7 +177,8 @@ def test_a_new_password_gets_new_copies_and_a_failure_is_a_problem(ctl, backup, 
         assert sum(each["source"] == "shop" for each in items(backup("list", "-o", "json", password=password))) == 1
 
     def lose_writes(verb, name):
-        if verb == "get":
+        # The copy of the control plane must succeed, because `--wait` reports whichever failure comes first.
+        if verb == "get" and "/roots/" in name:
             bucket.stored.pop(name, None)
 
     bucket.before = lose_writes
