@@ -27,7 +27,8 @@ from cloudless.resources.volume import thin
 
 _NO_INIT = "no static init is installed: install the package tini or catatonit"
 _NET_ADMIN, _SYS_ADMIN = "CAP_NET_ADMIN", "CAP_SYS_ADMIN"
-# A fabric's only stable node runs the coordinator too. With a gateway and a snapshot's process, less memory stalls it.
+# The only stable node usually runs the coordinator too. This estimate adds a gateway, a snapshot's process and a small
+# app; a device with 512 MiB stalls.
 _LOCAL_SNAPSHOTS_MIB_MIN = 700
 
 

@@ -134,7 +134,7 @@ class Survey:
             for node_id in sorted({copy.node_id for copy in group.copies}):
                 # An absent node may be dead, so only online ones count.
                 others = [c for c in group.copies if c.node_id != node_id and self._fleet.members[c.node_id].online]
-                # A removal is judged by the snapshots of a repository with keepers, and not by its chunks.
+                # Local snapshots are left out, because `at_stake.snapshots_refusal` guards them by name.
                 is_sole = planning.survives(others) < 0 <= with_absent and not group.policy.keepers
                 moving = self._fleet.members[node_id].leaving and bool(plan.work)
                 self._holders[node_id].update(chunks=count, sole=count * is_sole, moving=count * moving)

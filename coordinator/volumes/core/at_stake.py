@@ -185,10 +185,10 @@ def refusal(stakes: Iterable[Stake], *, flag: str = "--erase-data") -> FailedPre
 
 
 def snapshots_refusal(state: State, node_id: str, *, abandons_volumes: bool = False) -> FailedPrecondition | None:
-    """Returns why a node is not removed unless the caller abandons objects: no other that is present has a snapshot.
+    """Returns the refusal to remove a node that has the last available copy of a snapshot, or None.
 
-    Nobody asked for a default snapshot, so the consent for the volumes covers it where its volume is lost with it, and
-    on a dead node that took it."""
+    A default snapshot does not count if its volume is deleted or on this node, whose volumes need their own consent.
+    With `abandons_volumes`, neither does one that this node took, if the node is not ready."""
     volumes, gives_up_own = state.table(PersistentVolume), abandons_volumes and not state.is_ready(node_id)
 
     def goes_with_volumes(snapshot: VolumeSnapshot) -> bool:
