@@ -20,10 +20,11 @@ from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadS
 from cloudless.testing.waiting import eventually
 
 MIB = 2**20
-# Grows slowly, like a leak: the heap doubles up to 1 MiB, and then grows by 1 MiB at a time.
+# Grows like a leak to 32 MiB, and stays there. That is above the test's limit of 24 MiB, and well below twice the
+# limit, where RLIMIT_DATA would end the shell before the watcher has measured it.
 GROW = """
 x=0123456789abcdef i=0
-while [ $i -lt 60 ]; do i=$((i+1)); if [ $i -lt 17 ]; then x=$x$x; else eval v$i=$x; fi; done
+while [ $i -lt 46 ]; do i=$((i+1)); if [ $i -lt 17 ]; then x=$x$x; else eval v$i=$x; fi; done
 sleep 1000; exit
 """
 
