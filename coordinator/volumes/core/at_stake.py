@@ -187,19 +187,24 @@ def refusal(stakes: Iterable[Stake], *, flag: str = "--erase-data") -> FailedPre
 def snapshots_refusal(state: State, node_id: str, *, abandons_volumes: bool = False) -> FailedPrecondition | None:
     """Returns the refusal to remove a node that has the last available copy of a snapshot, or None.
 
-    A default snapshot does not count if its volume is deleted or on this node, whose volumes need their own consent.
-    With `abandons_volumes`, neither does one that this node took, if the node is not ready."""
-    volumes, gives_up_own = state.table(PersistentVolume), abandons_volumes and not state.is_ready(node_id)
+    The consent to delete or abandon a volume covers its default snapshots."""
 
-    def goes_with_volumes(snapshot: VolumeSnapshot) -> bool:
-        volume = volumes.get((snapshot.metadata.namespace, snapshot.spec.volume))
-        is_here = volume is None or volume.status.node_id == node_id
-        return is_default(snapshot) and (is_here or (gives_up_own and snapshot.status.node_id == node_id))
+    def goes_with_volume(snapshot: VolumeSnapshot) -> bool:
+        if not is_default(snapshot):
+            return False
+        volume = state.table(PersistentVolume).get((snapshot.metadata.namespace, snapshot.spec.volume))
+        if volume is None or volume.deleting:
+            return True
+        if volume.status.node_id == node_id:
+            # A volume with data blocks the removal itself. A lost one does not, and has only its snapshots left.
+            return abandons_volumes or holds_data(volume)
+        # The volume has moved or failed over, and only a ready node can still hand over what it left behind.
+        return abandons_volumes and snapshot.status.node_id == node_id and not state.is_ready(node_id)
 
     names = [
         "/".join(key)
         for key, each in sorted(state.table(VolumeSnapshot).items())
-        if is_usable(each) and node_id in (nodes := held_by(state, each)) and not goes_with_volumes(each)
+        if is_usable(each) and node_id in (nodes := held_by(state, each)) and not goes_with_volume(each)
         if not any(state.is_ready(other) for other in nodes if other != node_id)
     ]
     what = f"node {node_id} has the only available copy of the snapshots {listed(names)}"

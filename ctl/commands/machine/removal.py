@@ -178,7 +178,7 @@ class Removal:
         request = control_pb2.RemoveNodeRequest(
             id=name,
             force=not is_online,
-            abandon_volumes=True,
+            abandon_volumes=consent.delete_volumes,
             abandon_objects=consent.abandon_objects,
             abandon_images=consent.abandon_images,
         )
@@ -186,7 +186,7 @@ class Removal:
             self._refuse_volumes(volumes_on(app, drained))
             if not consent.abandon_objects:
                 chunks.refuse_last_copy(name, chunks.held_chunks(app, drained, current=True))
-            rpc.RemoveNode(app.client, request)
+            self._request_removal(request)
         except FailedPrecondition as error:
             if not self.node.cordoned:  # so that what the drain has stopped starts again
                 nodes.update(app, name, cordoned=False, draining=False)
@@ -197,6 +197,19 @@ class Removal:
             raise
         app.note(f"node/{name} removed")
         return is_online
+
+    def _request_removal(self, request: control_pb2.RemoveNodeRequest) -> None:
+        """Removes the node, whose volumes and replicas the caller has checked.
+
+        `abandon_volumes` also gives up default snapshots, so it is added only once the coordinator, which checks
+        snapshots first, has refused for another reason."""
+        try:
+            rpc.RemoveNode(self._app.client, request)
+        except FailedPrecondition as error:
+            if request.abandon_volumes or error.reason not in ("NodeHoldsVolumes", "DataAtStake"):
+                raise
+            request.abandon_volumes = True
+            rpc.RemoveNode(self._app.client, request)
 
     def _refuse_volumes(self, held: Sequence[HeldVolume]) -> None:
         doomed = [str(each) for each in held if not each.location]

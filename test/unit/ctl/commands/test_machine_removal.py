@@ -8,13 +8,15 @@ from unittest.mock import Mock
 import pytest
 
 from cloudless.api.v1.control_pb2 import NodeView
+from cloudless.coordinator.fsm.apply import nodes as applied_nodes
+from cloudless.coordinator.volumes.core import at_stake
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.local.computer import Computer
 from cloudless.ctl.commands.machine import command, published_ports, removal, roles
 from cloudless.ctl.commands.machine.layout import Layout
 from cloudless.ctl.commands.machine.survey import Survey
 from cloudless.ctl.resources.node.data import HeldVolume
-from cloudless.errors import Unavailable
+from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
@@ -115,6 +117,29 @@ async def test_the_volumes_of_a_stopped_agent_are_kept_and_the_ways_to_save_them
     refused = (await bench.ctl("machine remove pi --yes")).err
     assert ("systemctl start cloudless-agent" in refused, "volume failover --node pi" in refused) == (True, True)
     assert (bench.coordinator.state.nodes["pi"].cordoned, bench.uninstalled) == (False, [])
+
+
+@pytest.mark.parametrize("flag", ["--delete-volumes", "--abandon-objects"])
+async def test_the_last_copy_of_a_default_snapshot_is_given_up_only_with_a_flag(bench, monkeypatch, flag):
+    refusal = FailedPrecondition("it has the only copy of a snapshot", reason="NodeHoldsObjects")
+    monkeypatch.setattr(at_stake, "snapshots_refusal", lambda *_, abandons_volumes: not abandons_volumes and refusal)
+    await bench.enrol()
+    done = await bench.ctl("machine remove pi --yes")
+    assert (done.code, refusal.message in done.err, bench.uninstalled) == (1, True, []), done
+    assert not bench.coordinator.state.nodes["pi"].cordoned
+    assert (await bench.ctl(f"machine remove pi --yes {flag}")).code == 0
+    assert not bench.coordinator.state.nodes
+
+
+async def test_a_directory_volume_needs_no_flag_because_its_files_stay(bench, monkeypatch):
+    def check(*_, abandon):
+        if not abandon:
+            raise FailedPrecondition("it holds a volume", reason="NodeHoldsVolumes")
+
+    monkeypatch.setattr(applied_nodes, "check_node_removal", check)
+    await bench.enrol()
+    assert (await bench.ctl("machine remove pi --yes")).code == 0
+    assert (len(bench.coordinator.state.nodes), bench.uninstalled) == (0, [("--uninstall", "--purge", "--yes")])
 
 
 async def test_a_recovered_fabric_needs_a_gateway_only_if_it_has_buckets(bench):

@@ -16,7 +16,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.core.storage.volume_tasks import LOCAL_FEATURE
 from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY
-from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.model import VolumePhase, VolumeSpec
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 from cloudless.testing.fakes.fabric_model import NAMESPACE
@@ -184,6 +184,17 @@ def test_default_snapshots_need_no_consent_beside_that_for_their_volume():
     fabric.snapshot("data", "mine")
     refusal = at_stake.snapshots_refusal(fabric.state, "nas", abandons_volumes=True)
     assert refusal.message.endswith(f"the snapshots {NAMESPACE}/mine")
+
+
+def test_the_default_snapshots_of_a_lost_volume_are_given_up_only_with_consent():
+    fabric = home(None)
+    fabric.disks["nas"].clear()
+    fabric.settle()
+    assert fabric.volume("data").status.phase is VolumePhase.LOST
+    refusal = at_stake.snapshots_refusal(fabric.state, "nas")
+    assert refusal is not None, "they are all that is left, and a lost volume does not stop the removal"
+    assert f"{NAMESPACE}/{max(fabric.snapshots())}" in refusal.message
+    assert at_stake.snapshots_refusal(fabric.state, "nas", abandons_volumes=True) is None
 
 
 def test_the_default_snapshots_of_an_absent_servers_volume_keep_the_laptop_from_being_removed():
