@@ -115,9 +115,9 @@ def _watch() -> None:
             if not _held:
                 _watching.release()
                 return
-            unwanted = [_held.pop(mount).held for mount in list(_held) if not _may_stay(mount)]
-        for held in unwanted:
-            _close(held)
+            # They are closed under the lock, so that an unmount after `release` finds none still open.
+            for mount in [each for each in _held if not _may_stay(each)]:
+                _close(_held.pop(mount).held)
 
 
 def _may_stay(mount: Path) -> bool:

@@ -22,7 +22,7 @@ from cloudless.agent.snapshots.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.sync import extents, pacing
 from cloudless.agent.snapshots.tree import Tree, punch_hole
-from cloudless.agent.volumes import held_clones
+from cloudless.agent.volumes import filesystems, held_clones
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.agent.volumes.write_load import WriteLoad
 from cloudless.errors import FailedPrecondition
@@ -200,6 +200,24 @@ def test_held_clones_go_before_the_volume_is_full_and_with_its_mount(table: Pair
     assert mount not in held_clones._held
 
 
+def test_a_volume_can_be_unmounted_while_the_watcher_closes_its_clones(
+    table: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    close, closing = held_clones._close, threading.Event()
+
+    def close_slowly(held: held_clones.Held) -> None:
+        if held.clones:
+            closing.set()
+            time.sleep(0.3)
+        close(held)
+
+    monkeypatch.setattr(held_clones, "_close", close_slowly)
+    monkeypatch.setattr(WriteLoad, "is_heavy", lambda *_, **__: True)
+    until(closing.is_set)
+    filesystems.unmount(table.source.parent)
+    assert not filesystems.is_mounted(table.source.parent)
+
+
 def test_a_node_with_a_full_disk_stages_in_memory(store: VolumeStore, monkeypatch: pytest.MonkeyPatch) -> None:
     pair, statvfs = Pair(store, 32 * MIB, 32 * MIB), os.statvfs
     pair.round()
@@ -267,6 +285,8 @@ def rewrite_pages(table: Pair, *, every: int, step: int) -> Rewrite:
     """Changes some pages of the table as a database does, and has a round."""
     pages, read, pread = range(step * 8192, 8 * MIB, every * 8192), [], os.pread
     with opened(table.source / "table", os.O_WRONLY) as file:
+        if table.source.parent not in held_clones._held:  # XFS frees a closed clone's blocks in the background
+            until(lambda: not any(flags & linux.EXTENT_SHARED for *_, flags in linux.extents(file)))
         before = [each[:3] for each in linux.extents(file)]
         for offset in pages:
             os.pwrite(file, bytes([step + 1]) * 8192, offset)
