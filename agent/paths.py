@@ -17,6 +17,7 @@ VOLUMES_DIRECTORY: Final = "persistent"
 LOG_BUFFER_DIRECTORY: Final = "log-buffer"  # output that waits to be shipped
 KEPT_LOGS_DIRECTORY: Final = "kept-logs"  # the logs of removed replicas
 SPOOL_DIRECTORY: Final = "spool"  # the archives of images that are being imported
+CACHE_DIRECTORY: Final = "content-cache"  # files that later batches may need again
 SUBSYSTEMS_FILE: Final = "subsystems.json"  # the reason for each subsystem that is off, for `doctor`
 
 

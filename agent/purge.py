@@ -24,6 +24,7 @@ from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.paths import (
     ACCESS_KEY_FILE,
     ACCESS_TABLE_FILE,
+    CACHE_DIRECTORY,
     INGRESS_DIRECTORY,
     KEPT_LOGS_DIRECTORY,
     LOG_BUFFER_DIRECTORY,
@@ -109,8 +110,8 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
         await WasmRuntime(modules, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
     with contextlib.suppress(PermissionError):
         await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
-    for logs in (KEPT_LOGS_DIRECTORY, LOG_BUFFER_DIRECTORY):
-        await asyncio.to_thread(remove_tree, config.data_dir / logs, ignore_errors=True)
+    for name in (KEPT_LOGS_DIRECTORY, LOG_BUFFER_DIRECTORY, CACHE_DIRECTORY):
+        await asyncio.to_thread(remove_tree, config.data_dir / name, ignore_errors=True)
     if not keep_chunks:
         await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
         await asyncio.to_thread(remove_tree, RecoveryStore(config.data_dir).directory, ignore_errors=True)

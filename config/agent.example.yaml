@@ -62,6 +62,8 @@ owner:
   object_disk: 0
   # Most disk space for an encrypted copy of the coordinators' state; 0: none. A device that lends nothing to the object store holds none either.
   recovery_disk: 4Gi
+  # Most disk space for files that later batches may need again; 0: none. They take at most an eighth of the configured share of the disk.
+  cache_disk: 20Gi
   # Paths that workloads may mount, with everything below them: /srv/media, or /srv/media:ro for reading only.
   host_paths: []
   # Device files and CDI devices that workloads may use: /dev/ttyUSB*, /dev/dri, nvidia.com/gpu=*.
@@ -172,7 +174,7 @@ registries:
   pulls_at_once: 3
   # Maximum concurrent layer downloads, across all images.
   layers_at_once: 4
-  # Pull images from other nodes when no registry provides them, and serve images to them while on mains power and an unmetered link.
+  # Pull images from other nodes when no registry provides them, and serve images and the shared files of batches to them while on mains power and an unmetered link.
   neighbours: true
   # Maximum number of nodes that this node serves images to concurrently.
   neighbours_at_once: 2

@@ -81,6 +81,7 @@ class Terms:
     dedicated: bool = False
     allow_upgrades: bool = True
     recovery_disk_bytes: int = 4 * 2**30
+    cache_disk_bytes: int = 20 * 2**30
     allow_unsandboxed: bool = False
     keep_secrets: str = "auto"  # sealed, never; see `core.offline_boot`
 
@@ -107,6 +108,10 @@ class Terms:
             return 0
         left = offered_bytes - self.volume_bytes(offered_bytes=offered_bytes)
         return max(0, min(offered_bytes // 4, left // 2)) // 2**20 * 2**20
+
+    def cache_bytes(self, *, offered_bytes: int) -> int:
+        """The disk space lent for the files of finished batches, which comes out of that for images and replicas."""
+        return min(self.cache_disk_bytes, offered_bytes // 8)
 
     def allows_namespace(self, namespace: str) -> bool:
         return not self.namespaces or namespace in self.namespaces

@@ -63,7 +63,7 @@ class _Frames:
 
 
 class Artifacts:
-    """For one replica. `problem`: why a transfer waits, unless that is only an outage."""
+    """Reads and writes the artifacts of one replica on the coordinators."""
 
     def __init__(
         self,
@@ -75,7 +75,12 @@ class Artifacts:
         """`final`: the reasons of further errors that are raised instead of retried."""
         self._final = (artifacts.MISSING, *final)
         self._replica_id, self._call = replica_id, call
-        self.problem = ""
+        self._problem = ""
+
+    @property
+    def problem(self) -> str:
+        """Says why a transfer waits, unless that is only an outage."""
+        return self._problem
 
     async def read(self, span: Span, write: Callable[[bytes], object]) -> None:
         """`write` is called in a thread. Raises NotFound, after it may have got damaged data."""
@@ -134,8 +139,7 @@ class Artifacts:
         source = parts()
         try:
             while found := await blocking(next, source, None):
-                put = pb.PutArtifactRequest(name=packer.name, part=found[0], data=found[1])
-                await self._use(pb.UseReplicaArtifactRequest(put=put))
+                await self._put(pb.PutArtifactRequest(name=packer.name, part=found[0], data=found[1]))
         except CloudlessError:
             await self.delete(packer.end_content())
             raise
@@ -145,19 +149,26 @@ class Artifacts:
         """Only tries: its group is deleted in the end."""
         with contextlib.suppress(CloudlessError):
             delete = pb.DeleteArtifactsRequest(names=[span.name])
-            await self._call(pb.UseReplicaArtifactRequest(replica_id=self._replica_id, delete=delete))
+            await self._call_once(pb.UseReplicaArtifactRequest(delete=delete))
+
+    async def _put(self, put: pb.PutArtifactRequest) -> None:
+        await self._use(pb.UseReplicaArtifactRequest(put=put))
+
+    async def _call_once(self, request: pb.UseReplicaArtifactRequest) -> pb.UseReplicaArtifactResponse:
+        request.replica_id = self._replica_id
+        return await self._call(request)
 
     async def _use(self, request: pb.UseReplicaArtifactRequest) -> bytes:
-        request.replica_id, backoff = self._replica_id, Backoff(first_s=0.1, max_s=_RETRY_S_MAX)
+        backoff = Backoff(first_s=0.1, max_s=_RETRY_S_MAX)
         while True:
             try:
-                data = (await self._call(request)).data
+                data = (await self._call_once(request)).data
             except CloudlessError as error:
                 if error.reason in self._final:
                     raise
                 if error.reason in (artifacts.NO_ROOM, "FileUnusable"):
-                    self.problem = f"cannot store results: {error.message}; {error.remedy}"
+                    self._problem = f"cannot store results: {error.message}; {error.remedy}"
                 await asyncio.sleep(backoff.fail())
             else:
-                self.problem = "" if request.HasField("put") else self.problem
+                self._problem = "" if request.HasField("put") else self._problem
                 return data

@@ -20,6 +20,7 @@ from cloudless.core.spec import ResourceAmounts
 if TYPE_CHECKING:
     from cloudless.agent.steps.batches.feeders import Feeders
     from cloudless.agent.steps.batches.item_watch import Gauges
+    from cloudless.agent.steps.batches.transfers import Sharing
 
 _RUNNING: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
@@ -46,6 +47,7 @@ class WarmReplicas:
     read_object: Callable[[Assignment, str, Path, Sequence[str]], Awaitable[None]]
     gauges: Callable[[], Gauges]
     evict: Callable[[str, str], object]
+    sharing: Callable[[], Sharing]
 
     def __post_init__(self) -> None:
         self._feeding: dict[str, asyncio.Task[None]] = {}
@@ -65,6 +67,7 @@ class WarmReplicas:
             read_object=self.read_object,
             gauges=self.gauges(),
             evict=self.evict,
+            sharing=self.sharing(),
         )
 
     async def run(self, replicas: Replicas) -> None:

@@ -66,7 +66,7 @@ class Subsystems:
         self._declare_jobs("recovery", lambda: [node.recovery_server.run])
         self._declare_jobs("offline-boot", lambda: [lambda: node.keeper.run(node.device.refresh)])
         self._declare_jobs("device", node.device_jobs)
-        self._declare_jobs("pressure", lambda: [node.pressure.run])
+        self._declare_jobs("pressure", lambda: [node.pressure.run, node.cache_upkeep.run])
         self._declare_jobs("usage-history", node.usage_jobs)
         self._declare_jobs("network", node.network_jobs)
         self._declare_jobs("storage", lambda: [lambda: node.storage.run(node.storage_facts)])

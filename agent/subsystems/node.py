@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from cloudless.agent import paths
 from cloudless.agent.access_role import AccessRole
+from cloudless.agent.cache.upkeep import CacheUpkeep
 from cloudless.agent.channels.dispatcher import ChannelDispatcher
 from cloudless.agent.channels.frames import Stream as ChannelStream
 from cloudless.agent.channels.usage_samples import UsageSamples
@@ -200,6 +201,7 @@ class Node:
 
     def _device_changed(self) -> None:
         self.session.device_changed()
+        self.cache_upkeep.wake()
         if (limits := self.subsystems.limits.loaded) is not None:
             limits.limits.wake()
         if (cpu_priority := self.subsystems.cpu_priority.loaded) is not None:
@@ -256,9 +258,22 @@ class Node:
             saves_power=lambda: self.owner.comes_first(self.device.known),
         )
 
+    @cached_property
+    def cache_upkeep(self) -> CacheUpkeep:
+        return CacheUpkeep(
+            self.config.data_dir,
+            self.clock,
+            fabric=self.fabric,
+            terms=lambda: self.owner.terms,
+            offered_bytes=lambda: self.device.known.capacity.storage_bytes,
+            threshold_bytes=self.config.pressure.disk_bytes,
+        )
+
     async def _reclaim(self, enough: Callable[[], bool]) -> int:
         from cloudless.agent.images import holds  # only a full disk needs it
 
+        if removed := await self.cache_upkeep.trim():
+            return removed
         needed = await holds.irreplaceable(self.router, self.calls.held_images)
         needed = needed | self.supervisor.images() | self.network.sleep.images()
         unused_for_ms = self.config.registries.keep_unused_ms

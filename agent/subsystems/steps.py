@@ -10,6 +10,7 @@ from cloudless.agent.subsystems.subsystem import Job
 from cloudless.agent.supervisor.eviction import EVICTED
 
 if TYPE_CHECKING:
+    from cloudless.agent.steps.batches.transfers import Sharing
     from cloudless.agent.subsystems.node import Node
 
 
@@ -32,7 +33,24 @@ class Steps:
             read_object=self.reporter.read_object,
             gauges=lambda: node.pressure,
             evict=lambda replica_id, cause: node.supervisor.evict(replica_id, EVICTED, cause),
+            sharing=lambda: _sharing(node),
         )
 
     def jobs(self) -> list[Job]:
         return [lambda: self.reporter.run(self._supervisor), lambda: self.warm.run(self._supervisor)]
+
+
+def _sharing(node: Node) -> Sharing:
+    """A node serves the files of batches under the same conditions as images."""
+    from cloudless.agent.channels.image_blobs import why_not_serving  # only a node with a batch needs these
+    from cloudless.agent.steps.batches.transfers import Sharing
+
+    def may_serve() -> bool:
+        return not why_not_serving(
+            neighbours=node.config.registries.neighbours,
+            metered=node.conditions.metered,
+            power_source=node.conditions.power.source,
+            verdict=node.owner.verdict,
+        )
+
+    return Sharing(node.name, node.cache_upkeep.cache, lambda: node.device.known.addresses, may_serve)

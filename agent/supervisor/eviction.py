@@ -47,8 +47,8 @@ class PressureWatch:
     owner's current floor.
 
     `reclaim` frees disk space without stopping anything, until its argument returns True. It returns the number of
-    images removed; 0: none is left to remove. `before_eviction` gets a replica that still runs, and the resource of
-    which the node is short.
+    images or cached files removed; 0: none is left to remove. `before_eviction` gets a replica that still runs, and
+    the resource of which the node is short.
     """
 
     config: PressureConfig
@@ -167,8 +167,8 @@ class PressureWatch:
         return before or self._clearing
 
     async def _freed_space(self) -> bool:
-        """Removes unused images. True if any was removed or disk pressure has ended, as after the cleanup of a partial
-        pull. Eviction is then postponed."""
+        """Removes cached files and unused images. True if any was removed or disk pressure has ended, as after the
+        cleanup of a partial pull. Eviction is then postponed."""
         if self.reclaim is None:
             return False
         limits = self.limits()

@@ -325,6 +325,7 @@ MigrateWorkflowRun: Unary[run_pb2.MigrateWorkflowRunRequest, run_pb2.MigrateWork
 MoveWorkflowRun: Unary[run_pb2.MoveWorkflowRunRequest, run_pb2.MoveWorkflowRunResponse] = Unary("run_pb2", "WorkflowRun", "MoveWorkflowRun", write=True)
 NotifyAppPush: Unary[app_git_pb2.NotifyAppPushRequest, app_git_pb2.NotifyAppPushResponse] = Unary("app_git_pb2", "AppGit", "NotifyAppPush")
 Observe: Streaming[member_pb2.ObserveRequest, member_pb2.ObserveResponse] = Streaming("member_pb2", "Member", "Observe")
+OfferArtifacts: Unary[artifact_pb2.OfferArtifactsRequest, artifact_pb2.OfferArtifactsResponse] = Unary("artifact_pb2", "Artifact", "OfferArtifacts", at_most_once=True)
 OpenBucket: Unary[s3_gateway_pb2.OpenBucketRequest, s3_gateway_pb2.OpenBucketResponse] = Unary("s3_gateway_pb2", "S3Gateway", "OpenBucket")
 OpenVolumeTask: Unary[volume_task_pb2.OpenVolumeTaskRequest, volume_task_pb2.OpenVolumeTaskResponse] = Unary("volume_task_pb2", "VolumeTask", "OpenVolumeTask")
 PauseWorkflow: Unary[trigger_pb2.PauseWorkflowRequest, trigger_pb2.PauseWorkflowResponse] = Unary("trigger_pb2", "Trigger", "PauseWorkflow", write=True)

@@ -12,6 +12,7 @@ mentions       the texts in a command or a script that may be paths
 paths          absolute paths, and how an item finds them
 trees          the archives of those files
 packages       the script's Python packages, for each platform of the nodes
+environment_cache  what their lists have resolved to
 
 The run:
 planning       the items that have no result yet
@@ -23,6 +24,13 @@ nodes          why nodes take no items
 remote         the calls, which wait out an outage of the coordinators
 runs           the runs, each with one page of items, and the outcomes in their history
 
+How files move:
+contents       the files that this machine supplies, by their digests
+supply         answers the nodes that want them
+direct         the connections between a client and nodes, which agents use too
+relay          sends them to the coordinators instead
+inbox          the results that have come directly
+
 What comes back:
 collection     turns outcomes into results
 received       reads the archive of a result
@@ -33,5 +41,5 @@ journal        the file format of both kinds of record
 state          where records lie that have no place among the results
 hints          the next step after failures
 
-The fabric holds all state of an unfinished batch, so a client may stop at any time.
+The fabric knows every item of an unfinished batch, and its files can be found again, so a client may stop at any time.
 """

@@ -9,12 +9,14 @@ import os
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from cloudless.api.call import Call
 from cloudless.batch import definition, hints, own_files, packages, paths, payload, runs, state, submission, trees
 from cloudless.batch.collection import Collector
+from cloudless.batch.contents import Catalogue, Content, Extent
 from cloudless.batch.driver import Driver
+from cloudless.batch.inbox import Inbox
 from cloudless.batch.inputs import Given, Input, inputs_of
 from cloudless.batch.merge import Merger
 from cloudless.batch.merge_journal import ABSENT, MergeJournal
@@ -23,14 +25,20 @@ from cloudless.batch.pages import Planned
 from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
 from cloudless.batch.results import STATE, Results
+from cloudless.batch.supply import Supply
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.wording import counted, listed
-from cloudless.workflow import batches
+from cloudless.workflow import artifacts, batches
 from cloudless.workflow.batch_files import VIEW_ROOT
 from cloudless.workflow.invocation import Invoker
+
+# Of the files that all items get, the smallest go in one archive, and the others are supplied. The next ones are kept
+# in memory, so that the user may go on editing a script while it runs.
+_PACKED_BYTES_MAX: Final = 128 * 2**10
+_REMEMBERED_BYTES_MAX: Final = 16 * 2**20
 
 
 def run(
@@ -46,6 +54,7 @@ def run(
     """Blocks. A failed item is no error. Raises CloudlessError, and OSError for a local file."""
     _check(command, options)
     state.remove_old_failures()
+    catalogue = Catalogue()
     form = [options.form, options.columns] if options.form else []
     settings = options.image, dict(options.env), sorted(options.secrets)
     # What a merged command has written becomes a part of its next call's files, so those cannot decide its name.
@@ -92,23 +101,29 @@ def run(
         _note_directories(planned, observer)
         summary = MapSummary(name, len(items), earlier=len(items) - len(planned))
         observer.planned(items, [one.item.number for one in planned])
-        remote = Remote(send, namespace, name, on_wait=lambda cause: observer.activity(summary, f"waiting: {cause}"))
+        inbox = Inbox(state.inbox_of(name, journal.directory if journal else None), is_durable=options.at_most_once)
+        on_wait = lambda cause: observer.activity(summary, f"waiting: {cause}")  # noqa: E731
+        remote = stack.enter_context(contextlib.closing(Remote(send, namespace, name, on_wait=on_wait, inbox=inbox)))
+        supply = Supply(remote, catalogue, on_demand=not options.detach, listens=options.direct)
+        stack.callback(supply.close)
+        summary.traffic = remote.traffic
         submitter = submission.Submitter(
             remote,
             each,
-            functools.partial(_archive, sent, shared, observer) if sent.tree or sent.warnings else None,
+            functools.partial(_archive, sent, shared, supply, observer) if sent.tree or sent.warnings else None,
             requirements,
             options,
             bucket=next((one.stored.bucket for one in items if one.stored), ""),
             activity=lambda text: observer.activity(summary, text),
             note=observer.note,
+            supply=supply,
         )
         merger = None if merged is None else Merger(merged, sent, invoker, options.existing, inputs)
         collector = Collector(
             remote, stored, merger, summary, observer, has_image=bool(options.image), absolute_path=sent.absolute_path
         )
         stack.callback(collector.close)
-        batch = Driver(remote, submitter, collector, summary, observer, options, planned=planned, known=known)
+        batch = Driver(remote, supply, submitter, collector, summary, observer, options, planned=planned, known=known)
         if stored is not None:
             _note_other_batch(send, namespace, stored.journal.batch if stored.journal.batch != name else "", observer)
             stored.journal.note_batch(name)
@@ -117,6 +132,9 @@ def run(
             batch.finish()
         except BrokenPipeError:  # as after `| head`: nobody wants the rest
             batch.abandon()
+            raise
+        except KeyboardInterrupt:
+            batch.hand_over(is_interrupted=True)
             raise
     has_results = journal is not None and options.existing == "refuse" and bool(summary.succeeded or summary.earlier)
     summary.hint = hints.after(summary.failed, sent, options, has_results=has_results)
@@ -189,7 +207,7 @@ def _command_of(sent: payload.Payload, options: MapOptions) -> BatchCommand:
     return replace(each, env=sent.env, directory=f"/{paths.view_path('.')}", home=home)
 
 
-def _archive(sent: payload.Payload, digests: dict[str, str], observer: Observer) -> Iterable[bytes]:
+def _archive(sent: payload.Payload, digests: dict[str, str], supply: Supply, observer: Observer) -> Iterable[bytes]:
     if digests:
         observer.note(f"sending along {listed(sorted(map(paths.shown, digests)))}")
     for each in sent.warnings:
@@ -199,7 +217,18 @@ def _archive(sent: payload.Payload, digests: dict[str, str], observer: Observer)
         observer.note(f"note: {what}; --include sends what they need")
     if any(VIEW_ROOT in each for each in (*sent.command, *sent.env.values())):
         observer.note("note: absolute paths mean this machine's files; write //PATH for a path on the nodes")
-    return trees.compressed(sent.tree.archive(digests))
+    supplied, size_bytes = {}, 0
+    for size, path in sorted((os.path.getsize(path), path) for path in digests):
+        if (size_bytes := size_bytes + size) <= _PACKED_BYTES_MAX:
+            continue
+        content = Content((Extent(path, 0, size),), digests[path])
+        if (
+            size_bytes <= _REMEMBERED_BYTES_MAX
+            and (copy := Content.of(Path(path).read_bytes())).digest == content.digest
+        ):
+            content = copy
+        supplied[path] = supply.add(artifacts.SHARED_GROUP, content)
+    return trees.compressed(sent.tree.archive(digests, supplied))
 
 
 def _note_other_batch(send: Callable[[Call], Any], namespace: str, name: str, observer: Observer) -> None:

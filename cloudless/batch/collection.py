@@ -68,8 +68,13 @@ class Collector:
     def close(self) -> None:
         self._resources.close()
 
+    @property
+    def has_journal(self) -> bool:
+        """Whether a repeated command knows which results were collected."""
+        return self._merger is not None or not self._prints
+
     def succeeded(self, found: Sequence[tuple[Planned, Outcome]]) -> list[tuple[Planned, Outcome]]:
-        """Returns those whose result the coordinators no longer have."""
+        """Returns those whose result is lost."""
         lost: list[tuple[Planned, Outcome]] = []
         staged: list[tuple[Planned, Outcome, Staged]] = []
         since_s = time.monotonic()

@@ -25,6 +25,7 @@ from typing import IO, Any, Final, NamedTuple
 import msgspec
 
 from cloudless.archive import tarstream
+from cloudless.batch.contents import Extent
 from cloudless.host.python_packages.installation import console_script
 from cloudless.workflow import artifacts, relocation
 
@@ -94,14 +95,13 @@ def distributions(frame: Path) -> list[str]:
         return file.read()[: -_TRAILER.size].decode().split()
 
 
-def joined(frames: Sequence[Path]) -> Iterator[bytes]:
-    """Yields the archive of converted packages."""
+def joined(frames: Sequence[Path]) -> tuple[tuple[Extent, ...], bytes]:
+    """Returns the archive of converted packages: parts of their files, and the bytes that end it."""
+    extents = []
     for frame in frames:
         with frame.open("rb") as file:
-            size = _frame_bytes(file)
-            file.seek(0)
-            yield from (file.read(min(artifacts.PART_BYTES, size - at)) for at in range(0, size, artifacts.PART_BYTES))
-    yield zstd.compress(tarstream.END)
+            extents.append(Extent(str(frame.absolute()), 0, _frame_bytes(file)))
+    return tuple(extents), zstd.compress(tarstream.END)
 
 
 def _frame_bytes(file: IO[bytes]) -> int:

@@ -8,20 +8,23 @@ from collections import Counter, deque
 from collections.abc import Sequence, Set
 from typing import Final
 
-from cloudless.batch import definition, halting, pages, runs, slots, submission
+from cloudless.batch import definition, halting, pages, paths, runs, slots, submission
 from cloudless.batch.collection import Collector
 from cloudless.batch.model import MapOptions, MapSummary, Observer
 from cloudless.batch.nodes import NodeWatch
 from cloudless.batch.remote import Remote
-from cloudless.errors import FailedPrecondition, ResourceExhausted
+from cloudless.batch.supply import Supply
+from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
 from cloudless.wording import counted
 from cloudless.workflow import artifacts, batches
+from cloudless.workflow.artifacts import Span
 
 POLL_S: Final = 0.1
 POLL_S_PER_RUN: Final = 0.02
 PAGES_MAX: Final = 1000  # live runs of one batch
-RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result the coordinators have lost
+RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result is lost, while no other succeeds
 SLOTS_PERIOD_S: Final = 5.0
+_RELAYED_BYTES_NOTED: Final = 32 * 2**20
 _LIMITS: Final = "the container of a batch has limits only with --jobs, together with --cpu and --memory"
 _LOSSES: Final = (artifacts.MISSING, batches.INPUT_MISSING)
 
@@ -32,6 +35,7 @@ class Driver:
     def __init__(
         self,
         remote: Remote,
+        supply: Supply,
         submitter: submission.Submitter,
         collector: Collector,
         summary: MapSummary,
@@ -41,7 +45,7 @@ class Driver:
         planned: Sequence[pages.Planned],
         known: Set[str],
     ) -> None:
-        self._remote, self._submitter, self._collector = remote, submitter, collector
+        self._remote, self._supply, self._submitter, self._collector = remote, supply, submitter, collector
         self._summary, self._observer, self._options = summary, observer, options
         self._open = {each.key: each for each in planned}  # the items without an outcome
         self._known = set(known)
@@ -49,6 +53,7 @@ class Driver:
         self._pages: list[runs.Page] = []
         self._resubmitted: Counter[str] = Counter()
         self._waits_for_room, self._keeps_others, self._polled_s = False, False, time.monotonic()
+        self._has_noted_relay = not options.direct or options.detach
         self._halt = halting.policy_of(options.halt)
         self._slots, self._slots_due_s = 0, 0.0
         self._ended_s: deque[float] = deque()  # with --halt: when each item of the last second ended
@@ -73,6 +78,36 @@ class Driver:
             )
         for page in [each for each in self._pages if not each.is_live]:
             self._retire(page)
+        if any(each.on_demand for each in self._pages):
+            self._submitter.prepare()
+            self._summary.needs_client = bool(self._supplied())
+        if self._pages:
+            self._supply.announce()
+
+    def _supplied(self) -> list[Span]:
+        """Returns the files that sent items may still need from this machine, and adds them to the supply."""
+        found: dict[Span, None] = {}
+        for page in (each for each in self._pages if each.on_demand and each.is_live):
+            for planned in filter(None, (self._open.get(page.keys[at]) for at in sorted(page.open))):
+                found |= {} if found else self._supply.shared
+                found |= {self._supply.add(page.groups[0], each): None for each in planned.contents().values()}
+        return list(found)
+
+    def hand_over(self, *, is_interrupted: bool = False) -> None:
+        """Gives the coordinators the files that the sent items need, so that they go on without this machine."""
+        if not self._summary.needs_client:
+            return
+        spans = self._supplied()
+        size_bytes = sum(each.size for each in spans)
+        if is_interrupted and size_bytes > artifacts.PART_BYTES:
+            what = f"sending up to {size_bytes / 1e6:.0f} MB, so that the batch can go on without this machine"
+            self._observer.note(f"{what}; another Ctrl-C skips that")
+        try:
+            self._supply.store(spans, told=lambda size: self._activity(f"sending: {size / 1e6:.0f} MB"), may_exist=True)
+        except CloudlessError as error:
+            self._observer.note(f"warning: the coordinators do not have all inputs: {error.message}")
+        else:
+            self._summary.needs_client = False
 
     def _apply_settings(self) -> None:
         """A live run keeps its settings. If none of its items runs, as after a mistyped selector, it is replaced."""
@@ -100,6 +135,7 @@ class Driver:
                 self._poll()
             try:
                 nodes.check(has_worked=bool(summary.succeeded or summary.failed))
+                self._check_supply(is_stuck=nodes.is_stuck)
             except FailedPrecondition:
                 self.abandon()
                 raise
@@ -109,7 +145,24 @@ class Driver:
             if self._open and not has_submitted:
                 time.sleep(max(0.0, started_s + self._period_s() - time.monotonic()))
         if not self._open or summary.halted:
+            summary.needs_client = False
             self._clean_up()
+        self.hand_over()
+
+    def _check_supply(self, *, is_stuck: bool) -> None:
+        """Raises FailedPrecondition if no node can get the files for all items, and the error of a failed relay."""
+        supply, traffic = self._supply, self._remote.traffic
+        supply.check()
+        if is_stuck and supply.lacks_shared:
+            changed = supply.catalogue.changed([supply.lacks_shared]) or "a file or package for all items"
+            what = f"{changed} has changed since the batch began, and no node has it as it was"
+            raise FailedPrecondition(what, reason="BatchEnded", remedy="repeat the command; it runs what is missing")
+        if not self._has_noted_relay and traffic.sent_relayed > _RELAYED_BYTES_NOTED:
+            self._has_noted_relay = True
+            self._observer.note(
+                "note: files pass a coordinator, because some nodes do not reach this machine; "
+                "on one network, let its firewall accept connections to cloudlessctl"
+            )
 
     def _has_halted(self) -> bool:
         """Applies --halt. The items that have not run stay missing."""
@@ -148,13 +201,15 @@ class Driver:
             return False
         if not self._submitter.is_defined:
             self._submitter.define()
+        self._supply.announce()
         keys = list(itertools.islice(self._todo, min(count, runs.PAGE_ITEMS_MAX)))
-        del keys[pages.page_length(self._open[key] for key in keys) :]
+        del keys[pages.page_length((self._open[key] for key in keys), on_demand=self._supply.on_demand) :]
+        page = [self._open[key] for key in keys]
         try:
-            self._pages.append(pages.submit(self._remote, [self._open[key] for key in keys], self._activity))
+            self._pages.append(pages.submit(self._remote, self._supply, page, self._activity))
         except ResourceExhausted as error:
             if not self._pages:
-                runs.delete_workflow(self._remote, [submission.SHARED_GROUP])
+                runs.delete_workflow(self._remote, [artifacts.SHARED_GROUP])
                 raise
             self._observer.note(f"note: {error.message}; further inputs follow as results are collected")
             self._waits_for_room = True
@@ -162,6 +217,8 @@ class Driver:
         for _ in keys:
             self._todo.popleft()
         self._summary.is_submitted = True
+        if self._supply.on_demand and (self._supply.shared or any(each.contents() for each in page)):
+            self._summary.needs_client = True
         return True
 
     def _poll(self) -> None:
@@ -173,7 +230,7 @@ class Driver:
                 is_refused = "cannot start" in page.failure and "resources.limits" in page.failure
                 remedy = _LIMITS if is_refused else "fix that, and repeat the command; it runs what is missing"
                 self._retire(page)
-                runs.delete_workflow(self._remote, [submission.SHARED_GROUP])
+                runs.delete_workflow(self._remote, [artifacts.SHARED_GROUP])
                 raise FailedPrecondition(page.failure, reason="BatchEnded", remedy=remedy)
             self._retire(page)
         self._polled_s = time.monotonic()
@@ -183,9 +240,17 @@ class Driver:
         own = [(self._open.pop(each.key), each) for each in outcomes if each.key in self._open]
         self._ended_s += [time.monotonic()] * (len(own) if self._halt else 0)
         lost = self._collector.succeeded([(item, outcome) for item, outcome in own if not outcome.code])
+        if len(lost) < sum(not outcome.code for _, outcome in own):
+            self._resubmitted.clear()  # a client that sleeps loses all waiting items each time
+        if self._remote.inbox is not None and self._collector.has_journal and not self._options.at_most_once:
+            for _, outcome in (each for each in own if each[1].output.artifact and not each[1].code):
+                self._remote.inbox.release(Span.parse(outcome.output.artifact))
         for item, outcome in (*lost, *((item, outcome) for item, outcome in own if outcome.code)):
             may_repeat = outcome.code == batches.INPUT_MISSING or not self._options.at_most_once
-            if outcome.code in _LOSSES and may_repeat and self._resubmitted[outcome.key] < RESUBMISSIONS_MAX:
+            if outcome.code == batches.INPUT_MISSING and (path := self._supply.catalogue.changed(item.digests)):
+                what = f"{paths.shown(path)} changed before a node had it; repeat the command"
+                self._collector.failed(item, runs.Outcome(outcome.key, batches.Output(), outcome.code, what))
+            elif outcome.code in _LOSSES and may_repeat and self._resubmitted[outcome.key] < RESUBMISSIONS_MAX:
                 self._resubmitted[outcome.key] += 1
                 self._open[outcome.key] = item
                 self._todo.append(outcome.key)
@@ -211,4 +276,7 @@ class Driver:
             runs.outcomes(self._remote, page)
             if not page.is_live:
                 self._retire(page)
-        runs.delete_workflow(self._remote, [submission.SHARED_GROUP])
+        runs.delete_workflow(self._remote, [artifacts.SHARED_GROUP])
+        if self._remote.inbox is not None and not (self._pages or self._keeps_others):
+            self._supply.close()  # a copy of an item may still deliver its result
+            self._remote.inbox.remove()

@@ -7,12 +7,16 @@ import re
 import shutil
 import tempfile
 import zlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from cloudless.archive import tarstream
-from cloudless.batch import programs, targets
+from cloudless.batch import conda_archive, environment_cache, programs, targets
+from cloudless.batch.contents import Content
+from cloudless.batch.environment_cache import Entry
 from cloudless.batch.model import MapOptions
 from cloudless.batch.packages import Requirements
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -22,17 +26,15 @@ from cloudless.workflow import artifacts
 
 # The order in which a series is taken from conda-forge: the one with the most wheels first.
 _SERIES: Final = ("3.13", "3.12", "3.14", "3.11", "3.10", "3.9", "3.8", "3.7")
+_MTIME_S: Final = 946_684_800  # of every file, so that equal packages have one digest
 
 
 class Environments:
-    """`store` takes an archive and what it holds, and returns its span. `packages` and `programs` have the spans by
-    platform; a platform without an entry gets no items, unless none has one."""
+    """`store` takes an archive, and returns its span. `packages` and `programs` have the spans by platform;
+    a platform without an entry gets no items, unless none has one."""
 
-    def __init__(
-        self, options: MapOptions, *, store: Callable[[Iterable[bytes], str], str], note: Callable[[str], None]
-    ) -> None:
+    def __init__(self, options: MapOptions, *, store: Callable[[Content], str], note: Callable[[str], None]) -> None:
         self._options, self._store, self._note = options, store, note
-        self._stored: dict[programs.Programs, str] = {}
         self.packages: dict[str, str] = {}
         self.programs: dict[str, str] = {}
 
@@ -84,46 +86,64 @@ class Environments:
         """With `is_partial`, even a batch without packages has an archive of them, which marks the nodes that fit."""
         python, found = target.python, None
         if wanted.programs:
-            self._note(f"fetching {', '.join(map(_name, wanted.programs))[:200]} for {python.machine}")
-            channels = wanted.channels or ("conda-forge",)
-            found = programs.fetch(wanted.programs, channels, python, has_gpu=self._options.gpus > 0)
+            found = self._programs(wanted, python)
             python = python._replace(version=found.python or python.version)
         if not targets.fits(python.version, wanted.python):
             what = f"{wanted.origin} requires Python {wanted.python}, not {python}"
             raise FailedPrecondition(what, reason="BuildFailed", remedy=f"use --with python={_series_for(wanted)}")
         if wanted.file or wanted.listed or is_partial:
-            self.packages[target.key] = self._install(wanted, python, found.distributions if found else ())
+            installed = self._packages(wanted, python, found.distributions if found else ())
+            self.packages[target.key] = self._store(installed.content)
         if found is not None:
-            if found not in self._stored:
-                self._stored[found] = self._store(found.archive(), "programs")
-            self.programs[target.key] = self._stored[found]
+            self.programs[target.key] = self._store(found.content)
 
-    def _install(self, wanted: Requirements, python: Interpreter, provided: Iterable[str]) -> str:
+    def _programs(self, wanted: Requirements, python: Interpreter) -> Entry:
+        channels, has_gpu = wanted.channels or ("conda-forge",), self._options.gpus > 0
+        key = environment_cache.key_of(sorted(wanted.programs), channels, python, has_gpu)
+        if (entry := environment_cache.load(key)) is None:
+            self._note(f"fetching {', '.join(map(_name, wanted.programs))[:200]} for {python.machine}")
+            found = programs.fetch(wanted.programs, channels, python, has_gpu=has_gpu)
+            extents, end = conda_archive.joined(found.frames)
+            entry = Entry(Content.of(*extents, end).digest, extents, end, found.python, found.distributions)
+            if not any(each.startswith(("file:", "/", ".")) for each in (*channels, *wanted.programs)):
+                environment_cache.save(key, entry)
+        return entry
+
+    def _packages(self, wanted: Requirements, python: Interpreter, provided: Collection[str]) -> Entry:
+        """Packages from this machine's files are installed each time, because they change without their list."""
         assert wanted.origin is not None
         with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
             listed, directory = _list_file(wanted, Path(scratch)), Path(scratch, "packages")
-            if listed.exists():
-                if not python.version:
-                    raise targets.unknown_python(self._options)
+            if not listed.exists():
+                return environment_cache.keep(archive(directory))
+            if not python.version:
+                raise targets.unknown_python(self._options)
+            lists = environment_cache.lists_in(listed, home := wanted.origin.parent)
+            key = environment_cache.key_of(lists, home.absolute(), python, sorted(provided), bool(self._options.image))
+            if (entry := environment_cache.load(key)) is None:
                 self._note(f"installing the packages of {wanted.origin} for {python}")
                 # A package that the user lists keeps the listed version, even if a program brings another.
                 words = set(
                     re.findall(r"[\w.]+", listed.read_text("latin-1").replace("\0", "").replace("-", "_").lower())
                 )
-                installation.install(
+                is_local = installation.install(
                     listed,
                     directory,
                     python,
-                    directory=wanted.origin.parent,
+                    directory=home,
                     provided=sorted(name for name in provided if name.lower() not in words),
                     on_build=lambda names: self._note(f"building {names} from source, for lack of a wheel"),
                 )
-                if not self._options.image:
-                    self._use_headless_opencv(directory, python)
-            return self._store(archive(directory), "packages")
+                notes = () if self._options.image else tuple(self._use_headless_opencv(directory, python))
+                entry = replace(environment_cache.keep(archive(directory)), notes=notes)
+                if lists is not None and not is_local:
+                    environment_cache.save(key, entry)
+        for note in entry.notes:
+            self._note(note)
+        return entry
 
-    def _use_headless_opencv(self, packages: Path, python: Interpreter) -> None:
-        """The usual wheel cannot be imported without a desktop's libraries. Its twin lacks only the windows."""
+    def _use_headless_opencv(self, packages: Path, python: Interpreter) -> Iterator[str]:
+        """Yields notes. The usual wheel needs a desktop's libraries, and its twin lacks only the windows."""
         for info in sorted(packages.glob("opencv_*python-*.dist-info"), key=lambda each: len(each.name)):
             name, _, version = info.stem.partition("-")
             listed, twin = packages.with_name(f"{name}.txt"), packages.with_name(name)
@@ -132,7 +152,7 @@ class Environments:
                 installation.install(listed, twin, python, provided=["numpy"])
             except FailedPrecondition:  # the items' error then names the library that they lack
                 continue
-            self._note(f"note: nodes have no display, so {name.replace('_', '-')}-headless is used")
+            yield f"note: nodes have no display, so {name.replace('_', '-')}-headless is used"
             for each in (packages / "cv2", packages / f"{name}.libs"):
                 shutil.rmtree(each, ignore_errors=True)
             shutil.copytree(twin, packages, dirs_exist_ok=True)
@@ -205,7 +225,7 @@ def archive(directory: Path) -> Iterator[bytes]:
     for path in sorted(filter(Path.is_file, directory.rglob("*"))):
         with path.open("rb") as file:
             name, status = path.relative_to(directory).as_posix(), os.fstat(file.fileno())
-            entry = tarstream.Entry(name, tarstream.Kind.FILE, 0o555, status.st_size, int(status.st_mtime))
+            entry = tarstream.Entry(name, tarstream.Kind.FILE, 0o555, status.st_size, _MTIME_S)
             yield deflater.compress(tarstream.header(entry))
             while data := file.read(artifacts.PART_BYTES):
                 yield deflater.compress(data)

@@ -43,6 +43,7 @@ class MapOptions:
     halt: str = ""  # as in GNU parallel, such as now,fail=3
     form: str = ""  # as in `BatchCommand`, like `columns`
     columns: Sequence[str] = ()
+    direct: bool = True  # nodes that reach this machine exchange files with it, on a port that it opens
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +71,16 @@ class RunningItem:
 
 
 @dataclass(slots=True)
+class Traffic:
+    """The bytes of files that a client has exchanged with nodes directly, and through the coordinators."""
+
+    sent_directly: int = 0
+    received_directly: int = 0
+    sent_relayed: int = 0
+    received_relayed: int = 0
+
+
+@dataclass(slots=True)
 class MapSummary:
     """`earlier` items had a result before this call, and are not among `succeeded`. `pending` is 0 unless detached."""
 
@@ -83,6 +94,8 @@ class MapSummary:
     hint: str = ""  # the next step, if items have failed
     slowest: list[RunningItem] = field(default_factory=list)  # the items that have run for longest, the oldest first
     halted: str = ""  # why --halt has ended the batch before all items had run
+    traffic: Traffic = field(default_factory=Traffic)
+    needs_client: bool = False  # items that the fabric has may need files that only this machine has
 
     @property
     def pending(self) -> int:

@@ -33,6 +33,7 @@ class NodeWatch:
         self._noted: set[tuple[str, str]] = set()
         self._due_s, self._failing_since_s = time.monotonic() + PERIOD_S / 2, 0.0
         self.waits_for = "starting the containers"  # empty while a node has items
+        self.is_stuck = False  # no node has items, or will take any
 
     def check(self, *, has_worked: bool) -> None:
         """Raises FailedPrecondition (BatchCannotStart), unless an item has ever run."""
@@ -41,9 +42,13 @@ class NodeWatch:
         survey = self._remote.survey(running_max=_SLOWEST_MAX)
         self._due_s, nodes = now_s + PERIOD_S, survey.nodes
         self._summary.slowest = [RunningItem(each.input, each.node, each.running_ms / 1000) for each in survey.running]
+        for each in nodes:  # it has not yet noticed that the client is back
+            if batches.CLIENT_AWAY in each.message or each.message == batches.FETCHING:
+                each.reason = "Starting"
         self._tell(nodes)
         reasons = {each.reason for each in nodes}
         held = [each.node for each in nodes if each.items and each.reason]
+        self.is_stuck = bool(nodes) and not (held or reasons & {"", "Starting"})
         if any(not each.reason and each.items for each in nodes):
             self.waits_for = ""
         elif held:

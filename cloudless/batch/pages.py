@@ -2,22 +2,29 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import secrets
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from cloudless.batch import runs
+from cloudless.batch.contents import Content, Extent
 from cloudless.batch.inputs import Block, Input
 from cloudless.batch.own_files import NOTHING, Own
 from cloudless.batch.remote import Remote
-from cloudless.batch.trees import Tree
+from cloudless.batch.supply import Supply
+from cloudless.batch.trees import Tree, compressed
 from cloudless.errors import InvalidArgument, ResourceExhausted
-from cloudless.workflow import artifacts, batch_files, batches
+from cloudless.workflow import batch_files, batches
+from cloudless.workflow.artifacts import Span
 
-_SPAN_BYTES: Final = 110  # in a page's text, with its key
+PACKED_BYTES_MAX: Final = 1024  # a file up to this size goes in its item's archive, and a larger one is supplied
+_DETACHED_PACKED_BYTES_MAX: Final = 256 * 2**10  # each supplied file costs the coordinators a synced write
+_SPAN_BYTES: Final = 145  # in a page's text, with its key and the item's size
 
 
 class Planned(NamedTuple):
@@ -29,24 +36,47 @@ class Planned(NamedTuple):
     own: Own = NOTHING
     given: Mapping[str, str] = MappingProxyType({})
     source: str = ""
+    block_digest: str = ""
 
     @property
     def shown(self) -> str:
         """The input as the user wrote it."""
         return self.item.text.replace(batch_files.VIEW_ROOT, "/")
 
+    @property
+    def size_bytes(self) -> int:
+        return self.own.tree.size_bytes() + (self.item.block.size if self.item.block else 0)
 
-def submit(remote: Remote, page: Sequence[Planned], activity: Callable[[str], None]) -> runs.Page:
+    @property
+    def digests(self) -> list[str]:
+        return [*self.given.values(), self.block_digest]
+
+    def contents(self, *, above_bytes: int = PACKED_BYTES_MAX) -> dict[str | Block, Content]:
+        """Returns those of its files, by their paths, and of its block that are large enough to be supplied."""
+        found: dict[str | Block, Content] = {}
+        for path, digest in self.given.items():
+            with contextlib.suppress(FileNotFoundError):  # the archive or the node then misses it
+                found[path] = Content((Extent(path, 0, os.path.getsize(path)),), digest)
+        if (block := self.item.block) is not None:
+            found[block] = Content(pieces_of(block), self.block_digest)
+        return {key: each for key, each in found.items() if each.size > above_bytes}
+
+
+def submit(remote: Remote, supply: Supply, page: Sequence[Planned], activity: Callable[[str], None]) -> runs.Page:
     """Items with the same files, as in a sweep, share one copy. Raises ResourceExhausted if the files do not fit."""
-    group, contents = f"in-{secrets.token_hex(12)}", dict[Hashable, Iterator[bytes]]()
+    group, packed, supplied = f"in-{secrets.token_hex(12)}", dict[Hashable, Iterator[bytes]](), dict[Any, Span]()
     for each in page:
+        contents = each.contents(above_bytes=PACKED_BYTES_MAX if supply.on_demand else _DETACHED_PACKED_BYTES_MAX)
+        supplied |= {key: supply.add(group, content) for key, content in contents.items()}
         if each.own.tree:
-            contents.setdefault(_identity(each.own.tree), each.own.tree.archive(each.given))
-        if each.item.block:
-            contents[each.item.block] = content_of(each.item.block)
+            packed.setdefault(_identity(each.own.tree), compressed(each.own.tree.archive(each.given, supplied)))
+        if each.item.block and each.item.block not in supplied:
+            packed[each.item.block] = Content(pieces_of(each.item.block), "").parts()
     told = lambda size: activity(f"sending inputs: {size / 1e6:.0f} MB")  # noqa: E731
     try:
-        spans = dict(zip(contents, map(str, remote.write(f"{group}/files", contents.values(), told=told)), strict=True))
+        spans = supplied | dict(zip(packed, remote.write(f"{group}/files", packed.values(), told=told), strict=True))
+        if not supply.on_demand:
+            supply.store(dict.fromkeys(supplied.values()), told=told)
     except (ResourceExhausted, InvalidArgument, OSError):
         remote.delete([group])
         raise
@@ -57,35 +87,33 @@ def submit(remote: Remote, page: Sequence[Planned], activity: Callable[[str], No
             each.key,
             object=each.item.stored.key if each.item.stored else "",
             rows=each.item.rows,
-            stdin=spans[each.item.block] if each.item.block else "",
-            tree=spans[_identity(each.own.tree)] if each.own.tree else "",
+            stdin=str(spans[each.item.block]) if each.item.block else "",
+            tree=str(spans[_identity(each.own.tree)]) if each.own.tree else "",
+            size=each.size_bytes,
         )
         for each in page
     ]
-    return runs.start(remote, items, group)
+    return runs.start(remote, items, group, on_demand=supply.on_demand)
 
 
 def _identity(tree: Tree) -> Hashable:
     return frozenset(tree.files.items()), frozenset(tree.stand_ins), frozenset(tree.directories), frozenset(tree.links)
 
 
-def content_of(block: Block) -> Iterator[bytes]:
-    yield block.header
-    with block.path.open("rb") as file:
-        file.seek(block.offset)
-        for done in range(0, block.size, artifacts.PART_BYTES):
-            yield file.read(min(artifacts.PART_BYTES, block.size - done))
+def pieces_of(block: Block) -> tuple[bytes, Extent]:
+    return block.header, Extent(os.path.abspath(block.path), block.offset, block.size)
 
 
-def page_length(planned: Iterator[Planned]) -> int:
+def page_length(planned: Iterator[Planned], *, on_demand: bool) -> int:
     """How many of them make one run."""
     text_bytes = file_bytes = count = 0
+    file_bytes_max = runs.PAGE_SUPPLIED_BYTES_MAX if on_demand else runs.PAGE_FILE_BYTES_MAX
     for each in planned:
         item, tree = each.item, each.own.tree
         text_bytes += len(msgspec.json.encode((item.text, item.rows))) * (2 if item.stored else 1) + 45
         text_bytes += _SPAN_BYTES * (bool(tree) + bool(item.block))
-        file_bytes += tree.size_bytes() + (item.block.size if item.block else 0)
-        is_full = text_bytes > runs.PAGE_TEXT_BYTES_MAX or file_bytes > runs.PAGE_FILE_BYTES_MAX
+        file_bytes += each.size_bytes
+        is_full = text_bytes > runs.PAGE_TEXT_BYTES_MAX or file_bytes > file_bytes_max
         if count and (is_full or count >= runs.PAGE_ITEMS_MAX):
             break
         count += 1

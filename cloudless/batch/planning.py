@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from cloudless.batch import pages
+from cloudless.batch.contents import Content
 from cloudless.batch.inputs import Input
 from cloudless.batch.merge_journal import MergeJournal
 from cloudless.batch.model import MapOptions, Observer
@@ -79,14 +80,15 @@ class Planner:
         source = item.stored.version if item.stored else ""
         if item.block is not None:
             whole = hashlib.sha256()
-            for data in pages.content_of(item.block):
+            for data in Content(pages.pieces_of(item.block), "").parts():
                 whole.update(data)
             source = whole.hexdigest()
         # For a single file, or none, this is the key that the journals of every release have.
         content = "".join((source, *(given[path] for path in sorted(own.inputs if self.as_0_3 else given))))
         number = item.number * self.is_numbered
         key = digest(self.work, item.name, content, number, *([item.rows] if item.rows else ()))[:16]
-        return pages.Planned(key, item, own, given, digest(source, number, item.rows)[:16] if self.merged else "")
+        rest = digest(source, number, item.rows)[:16] if self.merged else ""
+        return pages.Planned(key, item, own, given, rest, source[:32] if item.block else "")
 
     def _state(self, planned: pages.Planned) -> str:
         results, name = self.results, planned.item.name

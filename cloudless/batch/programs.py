@@ -12,7 +12,7 @@ import tempfile
 import time
 import urllib.parse
 import urllib.request
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -33,9 +33,6 @@ class Programs(NamedTuple):
     frames: tuple[Path, ...]
     python: str  # the version of the Python among them, or empty
     distributions: frozenset[str]  # the Python packages among them
-
-    def archive(self) -> Iterator[bytes]:
-        return conda_archive.joined(self.frames)
 
 
 def supports(node: Interpreter) -> bool:

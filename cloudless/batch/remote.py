@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -14,6 +15,8 @@ from cloudless.api import rpc
 from cloudless.api.call import Call
 from cloudless.api.methods import Request, Response, Unary
 from cloudless.api.v1 import artifact_pb2, batch_pb2, workflow_pb2
+from cloudless.batch.inbox import Inbox
+from cloudless.batch.model import Traffic
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.errors import CloudlessError, DeadlineExceeded, NotFound, Unavailable
 from cloudless.workflow.artifacts import PART_BYTES, Digest, Packer, Span
@@ -23,7 +26,8 @@ _NAMES_MAX: Final = 100
 
 
 class Remote:
-    """`on_wait` gets the cause of each wait. Until one call has succeeded, an outage is an error."""
+    """`on_wait` gets the cause of each wait. Until one call has succeeded, an outage is an error. `inbox` has the
+    results that have come directly."""
 
     def __init__(
         self,
@@ -32,11 +36,18 @@ class Remote:
         workflow: str,
         *,
         on_wait: Callable[[str], None] = lambda _: None,
+        inbox: Inbox | None = None,
     ) -> None:
-        self.namespace, self.workflow = namespace, workflow
+        self.namespace, self.workflow, self.inbox = namespace, workflow, inbox
+        self.traffic, self._counting, self._is_closed = Traffic(), threading.Lock(), False
+        self._thread = threading.current_thread()
         self._send, self._on_wait = send, on_wait
         self._has_answered = False
         self._last_part: tuple[str, int, bytes] = ("", 0, b"")  # small results share a part
+
+    def close(self) -> None:
+        """Ends the waits of other threads, which would keep the program from ending."""
+        self._is_closed = True
 
     def call(self, method: Unary[Request, Response], request: Request) -> Response:
         backoff = Backoff(first_s=0.2, max_s=5.0)
@@ -45,10 +56,11 @@ class Remote:
                 response: Response = self._send(method.call(request))
             except CloudlessError as error:
                 passes = isinstance(error, Unavailable | DeadlineExceeded) or error.reason == "SlowDown"
-                if not (passes and self._has_answered):
+                if self._is_closed or not (passes and self._has_answered):
                     self._has_answered |= not passes
                     raise
-                self._on_wait(error.message)
+                if threading.current_thread() is self._thread:
+                    self._on_wait(error.message)
                 time.sleep(backoff.fail())
             else:
                 self._has_answered = True
@@ -81,10 +93,7 @@ class Remote:
             for number, data in parts:
                 if len(sending) >= _PARTS_AT_ONCE:
                     sending.popleft().result()
-                request = artifact_pb2.PutArtifactRequest(
-                    namespace=self.namespace, workflow=self.workflow, name=name, part=number, data=data
-                )
-                sending.append(pool.submit(self.call, rpc.PutArtifact, request))
+                sending.append(pool.submit(self.put, name, number, data))
                 told(packer.size)
 
         pool = ThreadPoolExecutor(_PARTS_AT_ONCE)
@@ -100,20 +109,37 @@ class Remote:
             pool.shutdown(wait=False, cancel_futures=True)
         return spans
 
+    def put(self, name: str, part: int, data: bytes) -> None:
+        request = artifact_pb2.PutArtifactRequest(
+            namespace=self.namespace, workflow=self.workflow, name=name, part=part, data=data
+        )
+        self.call(rpc.PutArtifact, request)
+        with self._counting:
+            self.traffic.sent_relayed += len(data)
+
     def read(self, span: Span) -> Iterator[bytes]:
         """Raises NotFound, after it may have yielded damaged data."""
         digest = Digest()
         for part, offset, length in span.ranges():
             if self._last_part[:2] != (span.name, part):
-                request = artifact_pb2.GetArtifactRequest(
-                    namespace=self.namespace, workflow=self.workflow, name=span.name, part=part
-                )
-                self._last_part = span.name, part, self.call(rpc.GetArtifact, request).data[:PART_BYTES]
+                self._last_part = span.name, part, self._get(span.name, part)
             digest.update(data := self._last_part[2][offset : offset + length])
             yield data
         span.check(digest)
 
+    def _get(self, name: str, part: int) -> bytes:
+        if self.inbox is not None and (data := self.inbox.get(name, part)) is not None:
+            return data
+        request = artifact_pb2.GetArtifactRequest(
+            namespace=self.namespace, workflow=self.workflow, name=name, part=part
+        )
+        relayed: bytes = self.call(rpc.GetArtifact, request).data[:PART_BYTES]
+        self.traffic.received_relayed += len(relayed)
+        return relayed
+
     def delete(self, names: Sequence[str]) -> None:
+        if self.inbox is not None:
+            self.inbox.delete(names)
         for start in range(0, len(names), _NAMES_MAX):
             request = artifact_pb2.DeleteArtifactsRequest(
                 namespace=self.namespace, workflow=self.workflow, names=names[start : start + _NAMES_MAX]

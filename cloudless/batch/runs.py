@@ -19,6 +19,7 @@ from cloudless.workflow.batches import Item, Output
 PAGE_ITEMS_MAX: Final = 2000
 PAGE_TEXT_BYTES_MAX: Final = 200 * 2**10  # below the limit of a run's input
 PAGE_FILE_BYTES_MAX: Final = 64 * 2**20  # so that work starts while later files are sent
+PAGE_SUPPLIED_BYTES_MAX: Final = 2**30  # the coordinators keep what passes them until its page is done
 _SUCCEEDED, _FAILED, _ATTEMPT_FAILED = "step.succeeded", "step.failed", "attempt.failed"
 _LIVE: Final = ("Queued", "Running")
 
@@ -26,6 +27,7 @@ _LIVE: Final = ("Queued", "Running")
 class _Input(msgspec.Struct):
     items: list[Item] = []
     group: str = ""  # of the artifact with the items' files
+    on_demand: bool = False  # the coordinators may lack the supplied ones
 
 
 class _Error(msgspec.Struct):
@@ -60,6 +62,7 @@ class Page:
     groups: tuple[str, ...]  # of its artifacts
     keys: Sequence[str]
     open: set[int]
+    on_demand: bool = False
     sequence: int = 0  # of the last record that was read
     is_live: bool = True
     failure: str = ""
@@ -68,11 +71,11 @@ class Page:
 
 def _page(run: run_pb2.WorkflowRun, given: _Input) -> Page:
     groups = tuple(filter(None, (given.group, artifacts.group_of(run.uid))))
-    return Page(run.id, groups, [each.key for each in given.items], set(range(len(given.items))))
+    return Page(run.id, groups, [each.key for each in given.items], set(range(len(given.items))), given.on_demand)
 
 
-def start(remote: Remote, items: list[Item], group: str) -> Page:
-    given = _Input(items, group)
+def start(remote: Remote, items: list[Item], group: str, *, on_demand: bool = False) -> Page:
+    given = _Input(items, group, on_demand)
     request = run_pb2.StartWorkflowRunRequest(
         namespace=remote.namespace, workflow=remote.workflow, input_json=msgspec.json.encode(given).decode(), key=group
     )

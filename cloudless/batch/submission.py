@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Iterable
-from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.batch import definition, packages, runs
+from cloudless.batch.contents import Catalogue
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
+from cloudless.batch.supply import Supply
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.workflow import batch_names
-
-SHARED_GROUP: Final = "shared"
+from cloudless.workflow.artifacts import SHARED_GROUP
 
 
 class Submitter:
-    """`files` makes the archive of the files that all items see. `activity` and `note` are as in `Observer`."""
+    """`files` makes the archive of the files that all items see. `activity` and `note` are as in `Observer`.
+    Without `supply`, the coordinators get everything at once."""
 
     def __init__(
         self,
@@ -33,33 +34,47 @@ class Submitter:
         bucket: str,
         activity: Callable[[str], None],
         note: Callable[[str], None],
+        supply: Supply | None = None,
     ) -> None:
         self._remote, self._each, self._files = remote, each, files
         self._requirements, self._options = requirements, options
         self._bucket, self._activity, self._note = bucket, activity, note
+        self._supply = supply or Supply(remote, Catalogue(), on_demand=False, listens=False)
+        self._prepared: tuple[BatchCommand, bytes] | None = None
         self.is_defined = False
+
+    def prepare(self) -> tuple[BatchCommand, bytes]:
+        """Adds what all items get to the supply, and sends nothing. Returns the command, and its files' archive."""
+        if self._prepared is None:
+            each = self._with_environments(self._each, self._requirements) if self._requirements else self._each
+            self._prepared = each, b"".join(self._files() if self._files else ())
+        return self._prepared
 
     def define(self) -> None:
         """Artifacts belong to a workflow, and its spec names them, so it is stored before and after them."""
-        remote, requirements, each = self._remote, self._requirements, self._each
-        if not (self._files or requirements) or remote.settings() is None:
-            self._put(each)
+        remote, is_bare = self._remote, not (self._files or self._requirements)
+        if is_bare or remote.settings() is None:
+            self._put(self._each)
         try:
-            if requirements is not None:
-                each = self._with_environments(each, requirements)
+            each, archive = self.prepare()
         except (FailedPrecondition, InvalidArgument):
             runs.delete_workflow(remote, [SHARED_GROUP])
             raise
-        if self._files is not None:
-            each = replace(each, files=self._archive(self._files(), "the command's files"))
-        if self._files or requirements:
+        told = lambda size: self._activity(f"sending the files for all items: {size / 1e6:.0f} MB")  # noqa: E731
+        if not self._supply.on_demand:
+            self._supply.store(self._supply.shared, told=told, may_exist=True)
+        if archive:
+            (span,) = remote.write(f"{SHARED_GROUP}/{secrets.token_hex(8)}", [[archive]], told=told)
+            each = replace(each, files=str(span))
+        if not is_bare:
             self._put(each)
         self.is_defined = True
 
     def _with_environments(self, each: BatchCommand, requirements: packages.Requirements) -> BatchCommand:
         from cloudless.batch import environments, targets  # most batches need neither, and they are slow to import
 
-        built = environments.Environments(self._options, store=self._archive, note=self._note)
+        store = lambda content: str(self._supply.add(SHARED_GROUP, content))  # noqa: E731
+        built = environments.Environments(self._options, store=store, note=self._note)
         built.build(requirements, targets.targets_of(self._selected_nodes(), self._options))
         return replace(
             each, packages=built.packages, programs=built.programs, env={**requirements.variables, **each.env}
@@ -98,8 +113,3 @@ class Submitter:
         selector = self._options.node_selector.items()
         selected = [node for node in nodes if all(node.labels.get(key) == value for key, value in selector)]
         return [{each.name: each.detail for each in node.device.features} for node in selected or nodes]
-
-    def _archive(self, content: Iterable[bytes], what: str) -> str:
-        name = f"{SHARED_GROUP}/{secrets.token_hex(8)}"
-        told = lambda size: self._activity(f"sending {what}: {size / 1e6:.0f} MB")  # noqa: E731
-        return str(self._remote.write(name, [content], told=told)[0])

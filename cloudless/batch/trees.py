@@ -13,7 +13,7 @@ import stat
 import zlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +22,7 @@ from cloudless.batch.paths import view_path
 from cloudless.errors import InvalidArgument
 from cloudless.host import portable
 from cloudless.workflow import artifacts, batch_files
+from cloudless.workflow.artifacts import Span
 
 _TOOLS_OWN: Final = ("__pycache__", "node_modules")
 _CREDENTIAL: Final = re.compile(
@@ -89,8 +90,11 @@ class Tree:
     def size_bytes(self) -> int:
         return sum(map(os.path.getsize, self.files.values()))
 
-    def archive(self, digests: Mapping[str, str] | None = None) -> Iterator[bytes]:
-        """Yields a tar archive. Raises InvalidArgument if a file changes meanwhile, or has lost its digest."""
+    def archive(
+        self, digests: Mapping[str, str] | None = None, supplied: Mapping[str, Span] | None = None
+    ) -> Iterator[bytes]:
+        """Yields a tar archive, which only names the content of the files in `supplied`. Raises InvalidArgument if
+        another file changes meanwhile, or has lost its digest."""
         implied = (os.path.dirname(path) for name, path in self.files.items() if name == view_path(path))
         for path in sorted({*self.directories, *implied, *map(os.path.dirname, (*self.stand_ins, *self.links))}):
             with contextlib.suppress(FileNotFoundError):
@@ -103,7 +107,11 @@ class Tree:
             target = posixpath.relpath(f"/{view_path(real)}", f"/{view_path(os.path.dirname(path))}")
             yield tarstream.header(tarstream.Entry(view_path(path), tarstream.Kind.SYMLINK, target=target))
         for name, path in sorted(self.files.items()):
-            yield from _file(name, path, (digests or {}).get(path))
+            if span := (supplied or {}).get(path):
+                content = ((batch_files.CONTENT, str(span).encode()),)
+                yield tarstream.header(replace(_entry(name, os.stat(path)), size=0, xattrs=content))
+            else:
+                yield from _file(name, path, (digests or {}).get(path))
         yield tarstream.END
 
 
@@ -137,10 +145,17 @@ def compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
     for piece in pieces:
         pending += piece
         if len(pending) >= artifacts.PART_BYTES:
-            shrinks = len(zlib.compress(pending[:_SAMPLE_BYTES], 1)) < _SAMPLE_BYTES * 0.8
-            yield gzip.compress(pending, 1 if shrinks else 0, mtime=0)
+            yield gzip.compress(pending, int(shrinks(pending)), mtime=0)
             pending.clear()
-    yield gzip.compress(pending, 1, mtime=0)
+    yield gzip.compress(pending, int(shrinks(pending)), mtime=0)
+
+
+def shrinks(data: bytes | bytearray) -> bool:
+    """Judges by a sample from the middle, because the start may be a header."""
+    middle = len(data) // 2
+    return len(data) <= 2 * _SAMPLE_BYTES or (
+        len(zlib.compress(data[middle : middle + _SAMPLE_BYTES], 1)) < _SAMPLE_BYTES * 0.8
+    )
 
 
 def digest_of(path: str | Path) -> str:

@@ -104,6 +104,12 @@ class OwnerTermsConfig:
         "object store holds none either.",
         kinds.SIZE_OR_NONE,
     )
+    cache_disk_bytes: int = setting(
+        20 * 2**30,
+        "Most disk space for files that later batches may need again; 0: none. They take at most an eighth of the "
+        "configured share of the disk.",
+        kinds.SIZE_OR_NONE,
+    )
     host_paths: tuple[str, ...] = setting(
         (), "Paths that workloads may mount, with everything below them: /srv/media, or /srv/media:ro for reading only."
     )
@@ -379,8 +385,8 @@ class RegistriesConfig:
     layers_at_once: int = setting(4, "Maximum concurrent layer downloads, across all images.", kinds.at_least(1))
     neighbours: bool = setting(
         True,
-        "Pull images from other nodes when no registry provides them, and serve images to them while on mains power "
-        "and an unmetered link.",
+        "Pull images from other nodes when no registry provides them, and serve images and the shared files of "
+        "batches to them while on mains power and an unmetered link.",
     )
     neighbours_at_once: int = setting(
         2, "Maximum number of nodes that this node serves images to concurrently.", kinds.at_least(1)

@@ -1,6 +1,9 @@
 """The names of artifacts, and how writers and readers cut them into parts. Pure.
 
 An artifact is written once, and holds one or more contents in a row. A `Span` names one of them.
+
+An artifact that is named after the digest of its only content is *supplied*: the client of a batch has it, and sends it
+only to a node that lacks it. A coordinator's copy of such a part is deflated if it is shorter than the part.
 """
 
 from __future__ import annotations
@@ -13,7 +16,9 @@ from typing import Final, NamedTuple
 from cloudless.errors import InvalidArgument, NotFound
 
 PART_BYTES: Final = 2**20
+PARTS_MAX: Final = 2**20
 MISSING: Final = "ArtifactMissing"
+SHARED_GROUP: Final = "shared"  # of the files that all items of a batch get
 NO_ROOM: Final = "ArtifactsFull"
 NODE_GROUP_PREFIX: Final = "run-"  # nodes write only to these groups, so that none can replace a script or an input
 GROUP: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
@@ -56,6 +61,14 @@ class Span(NamedTuple):
         if (found := _SPAN.fullmatch(text)) is None:
             raise InvalidArgument(f"{text[:80]!r} names no artifact", reason="BadArtifact")
         return cls(found[1], int(found[2]), int(found[3]), found[4])
+
+    @classmethod
+    def supplied(cls, group: str, size: int, digest: str) -> Span:
+        return cls(f"{group}/{digest}", 0, size, digest)
+
+    @property
+    def is_supplied(self) -> bool:
+        return self.offset == 0 and self.name.partition("/")[2] == self.digest
 
     def __str__(self) -> str:
         return ":".join(map(str, self))

@@ -21,6 +21,8 @@ from cloudless.workflow.batches import FILES
 VIEW_ROOT: Final = "/././"
 # A stand-in has the name, size and date of a file that did not go along. This attribute of its entry has the size.
 STAND_IN: Final = b"user.cloudless.stand-in"
+# The entry of a file whose content is supplied apart from the archive has its span in this attribute.
+CONTENT: Final = b"user.cloudless.content"
 NOTES: Final = "notes"  # the entry of a result with its `Notes`
 NOTES_BYTES_MAX: Final = 32 * 2**20
 FAILURE_TAIL_BYTES: Final = 64 * 2**10  # of each output of a failed item

@@ -23,6 +23,8 @@ SLOTS_MAX: Final = 512
 HELD_MAX: Final = 2048
 TEXT_BYTES_MAX: Final = 16 * 2**10  # of one input; Linux takes 128 KiB in one argument
 INPUT_MISSING: Final = "InputMissing"
+CLIENT_AWAY: Final = "the machine that started the batch has its files, and is away; repeat the command there"
+FETCHING: Final = "it is fetching the batch's files"
 COMMAND_NOT_FOUND: Final = "CommandNotFound"
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
@@ -37,7 +39,8 @@ class Item(msgspec.Struct, frozen=True, omit_defaults=True):
     object: str = msgspec.field(name="o", default="")  # or the key of that content in the job's bucket
     rows: tuple[tuple[str, ...], ...] = msgspec.field(name="r", default=())  # its values, if the command has a `form`
     stdin: str = msgspec.field(name="i", default="")  # the span with its standard input
-    tree: str = msgspec.field(name="t", default="")  # the span with a tar archive of its own files
+    tree: str = msgspec.field(name="t", default="")  # the span with a tar archive of its own files, in gzip
+    size: int = msgspec.field(name="s", default=0)  # of its files and its standard input, in bytes
 
     @property
     def has_files(self) -> bool:

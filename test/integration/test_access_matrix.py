@@ -68,7 +68,7 @@ EXPECTED = {
         MigrateWorkflowRun
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow
         PauseWorkflow ResumeWorkflow CreateBackfill CancelBackfill PublishMessage CorrelateMessage
-        CallWebhook PutPool DeletePool PutArtifact GetArtifact DeleteArtifacts ListBatchObjects
+        CallWebhook PutPool DeletePool PutArtifact GetArtifact DeleteArtifacts OfferArtifacts ListBatchObjects
     """,
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": """

@@ -82,8 +82,9 @@ class Node:
         each = BatchCommand((script,), **fields)
         environment = Environment(each, platform="", own_python=True, seen_at=str(self.path))
         directory = Directory(self.path, each, environment)
+        store = Artifacts("r", self.use)
         runner = ShellRunner(
-            directory, each, Artifacts("r", self.use), environment=environment, read_object=AsyncMock()
+            directory, each, store, checkpoints=store, environment=environment, read_object=AsyncMock()
         )
         feeder = Feeder("r", each, runner, exchange=self.exchange, slots=lambda: slots, is_active=lambda: True)
         task = asyncio.create_task(feeder.run())

@@ -8,15 +8,11 @@ stays on that stream. Either way it checks the certificate, and then proves itse
 from __future__ import annotations
 
 import contextlib
-import datetime
-import hashlib
 import hmac
 import secrets
 import socket
-import ssl
 import threading
-from collections.abc import Generator, Iterator, Sequence
-from concurrent import futures
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from cloudless.agent.snapshots.sync import wire
@@ -24,12 +20,10 @@ from cloudless.agent.snapshots.sync.state import PEER_UNREACHABLE
 from cloudless.agent.snapshots.sync.wire import Frame
 from cloudless.agent.storage import sockets
 from cloudless.errors import CloudlessError, Unavailable
+from cloudless.identity import pinned
 
-_CONNECT_S: Final = 1.0
-_HANDSHAKE_S: Final = 5.0
 _OFFER_S: Final = 60.0
 _SILENCE_S: Final = 120
-_ADDRESSES_MAX: Final = 8
 _TOKEN_BYTES: Final = 32
 _WELCOME: Final = b"\x01"
 
@@ -53,11 +47,11 @@ class Link:
     def receive(self) -> Frame:
         """Also raises Corrupt."""
         with _peer_errors():
-            kind, length = wire.FRAME.unpack(_read(self._connection, wire.FRAME.size))
+            kind, length = wire.FRAME.unpack(pinned.read(self._connection, wire.FRAME.size))
             if length > wire.FRAME_BYTES_MAX:
                 raise wire.malformed()
             self.received_bytes += length
-            return Frame(kind, _read(self._connection, length))
+            return Frame(kind, pinned.read(self._connection, length))
 
     def say(self, **fields: object) -> None:
         self.send(wire.message(**fields))
@@ -68,25 +62,20 @@ class Link:
 
 def dial(relay: socket.socket, *, direct: bool = True) -> Link:
     """The source's side. Raises Unavailable (PeerUnreachable), Corrupt."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # `secured` pins the certificate
     relay.settimeout(_OFFER_S)
     offer = Link(relay).hear(addresses=list, certificate=str, token=str)
 
     def secured(plain: socket.socket) -> socket.socket:
         with contextlib.ExitStack() as stack:
-            connection = stack.enter_context(context.wrap_socket(plain))
-            if hashlib.sha256(connection.getpeercert(binary_form=True) or b"").hexdigest() != offer["certificate"]:
-                raise ConnectionError("a different node responded")
+            connection = stack.enter_context(pinned.secured(plain, offer["certificate"]))
             connection.sendall(offer["token"].encode())
-            _read(connection, len(_WELCOME))
+            pinned.read(connection, len(_WELCOME))
             stack.pop_all()
         return connection
 
     found = None
-    addresses = [str(each) for each in offer["addresses"][:_ADDRESSES_MAX]] if direct else []
-    with contextlib.closing(_connections(addresses)) as connections:
+    addresses = [sockets.split(str(each)) for each in offer["addresses"]] if direct else []
+    with contextlib.closing(pinned.connections(addresses)) as connections:
         for plain in connections:
             with contextlib.suppress(OSError):
                 found = secured(plain)
@@ -99,13 +88,13 @@ def dial(relay: socket.socket, *, direct: bool = True) -> Link:
 def accept(relay: socket.socket, *, host: str | None, names: Sequence[str]) -> Link:
     """The target's side. It listens on `host`, unless that is None, and only until the source has chosen its path.
     `names`: the hosts at which other nodes reach it. Raises Unavailable (PeerUnreachable), Corrupt."""
-    context, certificate = _identity()
+    context, certificate = pinned.identity()
     token, arrived = secrets.token_hex(_TOKEN_BYTES // 2), list[socket.socket]()
 
     def secure(plain: socket.socket) -> None:
         with contextlib.ExitStack() as stack:
             connection = stack.enter_context(context.wrap_socket(plain, server_side=True))
-            if not hmac.compare_digest(_read(connection, _TOKEN_BYTES), token.encode()):
+            if not hmac.compare_digest(pinned.read(connection, _TOKEN_BYTES), token.encode()):
                 raise ConnectionError("the peer is not the source")
             arrived.append(connection)  # before the source can report that it is connected
             connection.sendall(_WELCOME)
@@ -115,7 +104,7 @@ def accept(relay: socket.socket, *, host: str | None, names: Sequence[str]) -> L
         with contextlib.suppress(OSError):
             while True:
                 plain = listener.accept()[0]
-                plain.settimeout(_HANDSHAKE_S)
+                plain.settimeout(pinned.HANDSHAKE_S)
                 with contextlib.suppress(OSError):
                     secure(plain)
 
@@ -138,21 +127,6 @@ def accept(relay: socket.socket, *, host: str | None, names: Sequence[str]) -> L
     return _established(arrived[-1], relay)
 
 
-def _connections(addresses: Sequence[str]) -> Generator[socket.socket]:
-    """Yields a connection to each address that answers, the fastest first."""
-    pool = futures.ThreadPoolExecutor(_ADDRESSES_MAX)
-    attempts = [pool.submit(socket.create_connection, sockets.split(each), _CONNECT_S) for each in addresses]
-    pool.shutdown(wait=False)
-    try:
-        for attempt in futures.as_completed(attempts):
-            if attempt.exception() is None:
-                attempt.result().settimeout(_HANDSHAKE_S)
-                yield attempt.result()
-    finally:
-        for attempt in attempts:
-            attempt.add_done_callback(lambda done: None if done.exception() else done.result().close())
-
-
 def _established(connection: socket.socket, relay: socket.socket) -> Link:
     """Either side may be busy with its disk for long, so only the kernel, or the agent's stream, detects silence."""
     connection.settimeout(None)
@@ -163,35 +137,6 @@ def _established(connection: socket.socket, relay: socket.socket) -> Link:
         for option, value in (options | {socket.TCP_USER_TIMEOUT: _SILENCE_S * 1000}).items():
             connection.setsockopt(socket.IPPROTO_TCP, option, value)
     return Link(connection, direct=direct)
-
-
-def _identity() -> tuple[ssl.SSLContext, str]:
-    """A context with a new certificate, and the hash of that."""
-    from cryptography import x509  # the source does without these modules
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.hashes import SHA256
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-
-    from cloudless.identity.tls import load_pem
-
-    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=volume")
-    moment = datetime.datetime(2000, 1, 1)  # noqa: DTZ001 (nothing checks it)
-    made = x509.CertificateBuilder(name, name, key.public_key(), 1, moment, moment).sign(key, SHA256())
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version, context.num_tickets = ssl.TLSVersion.TLSv1_3, 0
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    load_pem(context, made.public_bytes(Encoding.PEM) + private)
-    return context, made.fingerprint(SHA256()).hex()
-
-
-def _read(connection: socket.socket, count: int) -> bytes:
-    data = bytearray(count)
-    left = memoryview(data)
-    while left:
-        if not (read := connection.recv_into(left)):
-            raise ConnectionError("the peer closed it")
-        left = left[read:]
-    return bytes(data)
 
 
 @contextlib.contextmanager

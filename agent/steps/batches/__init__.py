@@ -3,6 +3,8 @@
 feeders    keeps one feeder for each such replica of the node
 feeder     asks for items, decides when each starts, and reports; it touches no file
 runner     runs items in a replica, with the transfers of their files
+transfers  reads files through the cache, and serves them to other nodes
+routes     chooses between the client, other nodes and the coordinators; it touches no file
 directory  the directory that the agent shares with the replica
 bundle     the files that a node has received, with their index
 project    those that all items get, of which the large ones are shared

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import hashlib
 import json
 import os
 import posixpath
@@ -17,7 +16,9 @@ from typing import BinaryIO, Final, Literal
 
 from cloudless.agent.steps.shared_files import regular
 from cloudless.archive import tarstream
+from cloudless.errors import InvalidArgument
 from cloudless.workflow import artifacts, batch_files
+from cloudless.workflow.artifacts import Span
 
 INDEX: Final = "index"
 _BYTES_MAX: Final = 64 * 2**30
@@ -40,11 +41,11 @@ class Given:
 
 
 def digest_of(file: int) -> str:
-    digest, offset = hashlib.sha256(), 0
+    digest, offset = artifacts.Digest(), 0
     while data := os.pread(file, artifacts.PART_BYTES, offset):
         digest.update(data)
         offset += len(data)
-    return digest.hexdigest()
+    return str(digest)
 
 
 def with_parents(entries: Iterable[Given]) -> list[Given]:
@@ -77,23 +78,26 @@ def read_index(directory: int) -> list[Given]:
 
 
 class Receiver:
-    """Fills an open, empty directory from a tar archive. Its methods raise OSError and ValueError."""
+    """Fills an open, empty directory from a tar archive in gzip. Its methods raise OSError and ValueError.
 
-    def __init__(self, directory: int, *, compressed: bool) -> None:
+    The caller has still to write the contents in `supplied`, which the archive only names, to the files from `create`.
+    """
+
+    def __init__(self, directory: int) -> None:
         self._directory, self._decoder = directory, tarstream.Decoder()
-        self._inflater = zlib.decompressobj(31) if compressed else None
+        self._inflater = zlib.decompressobj(31)
         self._entries: list[Given] = []
         self._file: BinaryIO | None = None
-        self._digest, self._size_bytes = hashlib.sha256(), 0
+        self._digest, self._size_bytes = artifacts.Digest(), 0
+        self.supplied: dict[str, Span] = {}
 
     def feed(self, data: bytes) -> None:
         try:
-            while data and self._inflater is not None:
+            while data:
                 self._take(self._inflater.decompress(data, artifacts.PART_BYTES))
                 data = self._inflater.unconsumed_tail
                 if self._inflater.eof:  # gzip allows several members
                     data, self._inflater = self._inflater.unused_data, zlib.decompressobj(31)
-            self._take(data)
         except (zlib.error, tarstream.BadArchive) as error:
             raise ValueError(str(error)) from None
 
@@ -102,6 +106,9 @@ class Receiver:
             raise ValueError("the archive ended too early")
         write_index(self._directory, entries := with_parents(self._entries))
         return entries
+
+    def create(self, content: str) -> BinaryIO:
+        return open(os.open(content, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=self._directory), "wb")
 
     def close(self) -> None:
         if self._file is not None:
@@ -118,10 +125,11 @@ class Receiver:
             elif self._file is not None:
                 self._file.close()
                 self._file = None
-                self._entries[-1] = dataclasses.replace(self._entries[-1], digest=self._digest.hexdigest())
+                self._entries[-1] = dataclasses.replace(self._entries[-1], digest=str(self._digest))
 
     def _begin(self, entry: tarstream.Entry) -> None:
-        self._size_bytes += entry.size
+        span = _span_in(entry)
+        self._size_bytes += span.size if span else entry.size
         if self._size_bytes > _BYTES_MAX or len(self._entries) >= _ENTRIES_MAX:
             raise ValueError(f"they have more than {_BYTES_MAX // 2**30} GiB or {_ENTRIES_MAX:,} entries")
         path, mode = "/".join(tarstream.parts(entry.path)), entry.mode & 0o777
@@ -134,8 +142,19 @@ class Receiver:
             raise ValueError(f"{path[:200]} is not a file, directory or link")
         elif size := dict(entry.xattrs).get(batch_files.STAND_IN):
             self._entries.append(Given(path, "stand-in", mode | 0o400, mtime_ns, int(size)))
+        elif span is not None:
+            self.supplied[content := str(len(self._entries))] = span
+            self._entries.append(Given(path, "file", mode | 0o400, mtime_ns, span.size, span.digest, content))
         else:
             content = str(len(self._entries))
             self._entries.append(Given(path, "file", mode | 0o400, mtime_ns, entry.size, content=content))
-            file = os.open(content, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=self._directory)
-            self._file, self._digest = open(file, "wb"), hashlib.sha256()  # noqa: SIM115 - `close` closes it
+            self._file, self._digest = self.create(content), artifacts.Digest()
+
+
+def _span_in(entry: tarstream.Entry) -> Span | None:
+    if (text := dict(entry.xattrs).get(batch_files.CONTENT)) is None:
+        return None
+    try:
+        return Span.parse(text.decode())
+    except InvalidArgument as error:
+        raise ValueError(error.message) from None

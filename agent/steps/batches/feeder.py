@@ -19,12 +19,14 @@ from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.workflow import batches
+from cloudless.workflow.artifacts import Span
 
 log = structlog.get_logger(__name__)
 
 RENEW_S: Final = 2.0  # also how soon it learns that another node has finished an item
 POLL_MS: Final = 5000
 AHEAD_S: Final = 0.25  # short items are fetched this far ahead, so that no slot waits for a coordinator
+AHEAD_BYTES: Final = 8 * 2**20  # for each slot: their inputs and results, which another node might move sooner
 GATHER_S: Final = 0.05  # their results are sent together
 CHECKPOINT_S: Final = 30.0
 TICK_S: Final = 0.5
@@ -102,11 +104,20 @@ class _Held:
     ran_s: float = 0.0  # without the time for which it was frozen or asleep
     saved_s: float = 0.0  # `ran_s` at its last checkpoint
     duration_s: float = 0.0
+    transfer_s: float = 0.0  # for its files, and once it has ended also for its result
     checkpoint: str = ""
     timed_out: bool = False
     excess: Excess | None = None
     unwanted: bool = False
     result: pb.ItemResult = field(default_factory=pb.ItemResult)
+
+
+class _Cost(NamedTuple):
+    """What the transfers of an item took."""
+
+    seconds: float
+    input_bytes: int
+    result_bytes: int
 
 
 @dataclass(eq=False)
@@ -135,7 +146,8 @@ class Feeder:
         self._staging = self._asked = 0
         self._settled: OrderedDict[tuple[int, int], int] = OrderedDict()  # a late response may name them again
         self._durations_s: deque[float] = deque(maxlen=9)
-        self._starved = self._must_renew = False
+        self._costs: deque[_Cost] = deque(maxlen=9)
+        self._starved = self._must_renew = self._has_had_problem = False
         self._renew_s = self._report_s = 0.0
         self._to_exchange, self._to_poll, self._to_collect = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._tasks = asyncio.TaskGroup()
@@ -191,8 +203,10 @@ class Feeder:
             self.changed()
 
     async def _tell_problem(self) -> None:
-        if self.runner.problem:
-            await self.exchange(pb.ExchangeItemsRequest(replica_id=self.replica_id, unfit=self.runner.problem))
+        self._has_had_problem |= bool(self.runner.problem)
+        if self._has_had_problem:
+            unfit = self.runner.problem or batches.FETCHING
+            await self.exchange(pb.ExchangeItemsRequest(replica_id=self.replica_id, unfit=unfit))
 
     def changed(self) -> None:
         self._renew_s = 0.0
@@ -212,10 +226,12 @@ class Feeder:
         return held
 
     def _ahead(self) -> int:
-        if not self._durations_s or self.each.at_most_once or self._is_stalled():
+        if not self._costs or self.each.at_most_once or self._is_stalled():
             return 0
-        typical_s = max(statistics.median(self._durations_s), 1e-4)
-        return min(self.runner.ahead_max, int(self.slots() * AHEAD_S / typical_s))
+        typical_s, slots = max(statistics.median(self._durations_s), 1e-4), self.slots()
+        lead_s = AHEAD_S + min(self._costs[-1].seconds, typical_s)
+        size_bytes = max(each.input_bytes + each.result_bytes for each in self._costs)
+        return min(self.runner.ahead_max, int(slots * lead_s / typical_s), slots * AHEAD_BYTES // (size_bytes + 1))
 
     def _is_stalled(self) -> bool:
         running = self._running.values()
@@ -276,12 +292,15 @@ class Feeder:
             self._tasks.create_task(self._stage(plain))
 
     async def _stage(self, helds: Sequence[_Held]) -> None:
+        began_s = self._now_s()
         try:
             await self.runner.stage([each.task for each in helds])
         except InvalidArgument as error:
             for held in helds:
                 self._finish(held, pb.ITEM_OUTCOME_FAILED, code=error.reason, message=error.message)
         else:
+            for held in helds:
+                held.transfer_s = self._now_s() - began_s
             self._ready += (each for each in helds if not each.unwanted)
             self._forget([each for each in helds if each.unwanted])
         self._staging -= len(helds)
@@ -312,10 +331,14 @@ class Feeder:
                 if held.excess is not None and held.excess.clean_up is not None:
                     await held.excess.clean_up()
             for held, found in zip(helds, await self.runner.collect([each.task for each in helds]), strict=True):
+                held.transfer_s += self._now_s() - held.started_s - held.duration_s
+                result_bytes = Span.parse(found.artifact).size if found.artifact else 0
+                self._costs.append(_Cost(held.transfer_s, held.task.item.size, result_bytes))
                 held.checkpoint = found.checkpoint or held.checkpoint
                 outcome, code, message = self._verdict(held, found)
                 message += f"; its checkpoint was not stored: {found.unsaved[:200]}" if found.unsaved else ""
                 self._finish(held, outcome, code=code, message=message, artifact=found.artifact)
+            self._fill()
 
     def _verdict(self, held: _Held, found: Collected) -> tuple[pb.ItemOutcome, str, str]:
         if found.is_void:
@@ -433,14 +456,14 @@ class Feeder:
         while True:
             await self._to_poll.wait()
             self._to_poll.clear()
-            if not (self._starved and self._wanted() > self._ahead()):
+            # Until a result is delivered, the node does not know how long a copy would take.
+            if not (self._starved and self._wanted() > self._ahead()) or (self._durations_s and not self._costs):
                 continue
-            typical_ms = 0
-            if self._durations_s and self._staging + len(self._running) < self.slots():
-                typical_ms = max(1, round(statistics.median(self._durations_s) * 1000))
-            request = pb.ExchangeItemsRequest(
-                replica_id=self.replica_id, limit=1, wait_ms=POLL_MS, typical_ms=typical_ms
-            )
+            request = pb.ExchangeItemsRequest(replica_id=self.replica_id, limit=1, wait_ms=POLL_MS)
+            if self._costs and self._staging + len(self._running) < self.slots():
+                request.typical_ms = max(1, round(statistics.median(self._durations_s) * 1000))
+                request.transfer_ms = round(statistics.fmean(each.seconds for each in self._costs) * 1000)
+                request.typical_bytes = round(statistics.fmean(each.input_bytes for each in self._costs))
             self._asked += 1
             try:
                 items = (await self.exchange(request)).items

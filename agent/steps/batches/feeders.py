@@ -22,6 +22,7 @@ from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
 from cloudless.agent.steps.batches.item_watch import Gauges, ItemWatch
 from cloudless.agent.steps.batches.runner import ShellRunner
+from cloudless.agent.steps.batches.transfers import Sharing, Transfers
 from cloudless.agent.steps.batches.usage import Meter
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
@@ -49,6 +50,7 @@ class Feeders:
     on_done: Callable[[str], None]  # gets the namespace of each item that succeeds
     read_object: Callable[[Assignment, str, Path, Sequence[str]], Awaitable[None]]
     gauges: Gauges
+    sharing: Sharing
     evict: Callable[[str, str], object]  # gets a replica and the cause
 
     def __post_init__(self) -> None:
@@ -106,10 +108,13 @@ class Feeders:
         if not is_process and spec.containers[0].image != batch_names.IMAGE:
             platform = batches.image_platform(platform)
         environment = Environment(each, platform=platform, own_python=is_process, seen_at=shared.seen_at)
+        use = partial(self.call, "Artifact", "UseReplicaArtifact")
+        transfers = Transfers(replica_id, use, namespace=assignment.namespace, sharing=self.sharing)
         runner = ShellRunner(
             Directory(shared.path, each, environment, mask=lambda text: _masked(assignment, text)),
             each,
-            Artifacts(replica_id, partial(self.call, "Artifact", "UseReplicaArtifact")),
+            transfers,
+            checkpoints=Artifacts(replica_id, use),
             environment=environment,
             read_object=partial(self.read_object, assignment),
         )
@@ -132,12 +137,13 @@ class Feeders:
             is_active=partial(self.is_active, replica_id),
             shortage=lambda: watch.shortage,
         )
-        watch: ItemWatch = ItemWatch(feeder, meter, self.gauges, evict=partial(self.evict, replica_id))
+        evict = partial(self.evict, replica_id)
+        watch: ItemWatch = ItemWatch(feeder, meter, self.gauges, evict=evict, reclaim=self.sharing.cache.trim)
         self._watches[replica_id], self._directories[replica_id] = watch, shared.path
         tasks = []
         try:
             await watch.check()  # before the first item is taken
-            tasks = [asyncio.create_task(feeder.run()), asyncio.create_task(watch.run())]
+            tasks = [asyncio.create_task(each.run()) for each in (transfers, feeder, watch)]
             await asyncio.gather(*tasks)
         finally:
             del self._feeders[replica_id], self._watches[replica_id], self._directories[replica_id]

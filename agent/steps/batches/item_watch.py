@@ -37,13 +37,15 @@ class Gauges(Protocol):
 
 @dataclass(eq=False)
 class ItemWatch:
-    """Event loop only. `shortage` says why the node takes no items. `evict` evicts the replica for a given cause."""
+    """Event loop only. `shortage` says why the node takes no items. `evict` evicts the replica for a given cause.
+    `reclaim` blocks, and frees the space that caches hold on a short disk."""
 
     feeder: Feeder
     meter: Meter
     gauges: Gauges
     _: KW_ONLY
     evict: Callable[[str], object]
+    reclaim: Callable[[], int] = int
 
     def __post_init__(self) -> None:
         self.shortage = ""
@@ -93,6 +95,9 @@ class ItemWatch:
 
     async def _read(self) -> Reading:
         reading = await asyncio.to_thread(self.gauges.read)
+        is_short = bool(pressure.shortages(reading, self.gauges.limits(), permille=pressure.RELEASE_PERMILLE))
+        if is_short and await asyncio.to_thread(self.reclaim):
+            reading = await asyncio.to_thread(self.gauges.read)
         self._before = {task: self._before.get(task, self._reading or reading) for task in self.feeder.running}
         self._reading = reading
         return reading

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -19,12 +19,14 @@ from cloudless.agent.steps.batches.project import PROJECT
 from cloudless.agent.steps.batches.view import OWN
 from cloudless.agent.steps.checkpoint import Checkpoint
 from cloudless.agent.steps.shared_files import filling
+from cloudless.aio.tasks import cancel_all
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
 from cloudless.workflow import batch_files, batches
 from cloudless.workflow.artifacts import Span
 
 _RETRY_S: Final = 5.0
+_FILES_AT_ONCE: Final = 8
 _TICK_S: Final = 0.01  # of the clock that dates files: a change within the tick in which a file was made may not show
 
 ReadObject: TypeAlias = Callable[[str, Path, Sequence[str]], Awaitable[None]]
@@ -32,7 +34,8 @@ ReadObject: TypeAlias = Callable[[str, Path, Sequence[str]], Awaitable[None]]
 
 
 class ShellRunner:
-    """Implements `feeder.Runner`. Call `close` when done."""
+    """Implements `feeder.Runner`. `store` moves inputs and results, and `checkpoints` what other nodes must find. Call
+    `close` when done."""
 
     def __init__(
         self,
@@ -40,10 +43,11 @@ class ShellRunner:
         each: BatchCommand,
         store: Artifacts,
         *,
+        checkpoints: Artifacts,
         environment: Environment,
         read_object: ReadObject,
     ) -> None:
-        self._directory, self._each, self._store = directory, each, store
+        self._directory, self._each, self._store, self._checkpoint_store = directory, each, store, checkpoints
         self._environment, self._read_object = environment, read_object
         self._started: dict[bytes, Task] = {}
         self._checkpoints: dict[str, Checkpoint] = {}  # by item
@@ -53,7 +57,7 @@ class ShellRunner:
 
     @property
     def problem(self) -> str:
-        return self._problem or self._store.problem
+        return self._problem or self._store.problem or self._checkpoint_store.problem
 
     @property
     def ahead_max(self) -> int:
@@ -86,7 +90,7 @@ class ShellRunner:
                 if each.files and not directory.has_project():
                     with contextlib.ExitStack() as stack:
                         bundle = await blocking(stack.enter_context, filling(directory.root, PROJECT, writable=False))
-                        await self._receive(each.files, bundle, compressed=True)
+                        await self._receive(each.files, bundle)
                         await blocking(stack.close)
                 await self._environment.install(directory.root, self._store)
                 while not directory.knows_user():  # noqa: ASYNC110 - the loop makes a file, in another process
@@ -98,11 +102,24 @@ class ShellRunner:
             except (OSError, ValueError, CloudlessError) as error:
                 self._problem = f"cannot install the batch's files: {error}"
                 await asyncio.sleep(_RETRY_S)
+                if batches.CLIENT_AWAY in self._problem:  # the next attempt fails at once, or has found a client
+                    self._problem = ""
         self._problem = ""
 
-    async def _receive(self, span: str, bundle: int, *, compressed: bool) -> list[Given]:
-        with contextlib.closing(Receiver(bundle, compressed=compressed)) as receiver:
+    async def _receive(self, span: str, bundle: int) -> list[Given]:
+        async def fetch(left: Iterator[tuple[str, Span]]) -> None:
+            for content, supplied in left:
+                with receiver.create(content) as file:
+                    await self._store.read(supplied, file.write)
+
+        with contextlib.closing(Receiver(bundle)) as receiver:
             await self._store.read(Span.parse(span), receiver.feed)
+            left, count = iter(receiver.supplied.items()), min(len(receiver.supplied), _FILES_AT_ONCE)
+            fetching = [asyncio.create_task(fetch(left)) for _ in range(count)]
+            try:
+                await asyncio.gather(*fetching)
+            finally:
+                await cancel_all(fetching)
             return await blocking(receiver.finish)
 
     async def stage(self, tasks: Sequence[Task]) -> None:
@@ -134,7 +151,7 @@ class ShellRunner:
         directory, item = self._directory, task.item
         if item.file or item.object or item.tree:
             with directory.own_bundle(task) as bundle:
-                entries = await self._receive(item.tree, bundle, compressed=False) if item.tree else []
+                entries = await self._receive(item.tree, bundle) if item.tree else []
             if item.file:
                 await self._download(item.file, task, OWN, INPUT)
             elif item.object:
@@ -218,7 +235,7 @@ class ShellRunner:
 
     def _checkpoint(self, task: Task) -> Checkpoint:
         if (name := name_of(task)) not in self._checkpoints:
-            self._checkpoints[name] = Checkpoint(self._store, self._directory.root, (name, CHECKPOINT))
+            self._checkpoints[name] = Checkpoint(self._checkpoint_store, self._directory.root, (name, CHECKPOINT))
         return self._checkpoints[name]
 
     async def discard(self, tasks: Sequence[Task]) -> None:

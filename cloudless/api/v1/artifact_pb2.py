@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/api/v1/artifact.proto\x12\x10\x63loudless.api.v1\"c\n\x12PutArtifactRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04part\x18\x04 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\"\x15\n\x13PutArtifactResponse\"u\n\x12GetArtifactRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04part\x18\x04 \x01(\x03\x12\x0e\n\x06offset\x18\x05 \x01(\x05\x12\x0e\n\x06length\x18\x06 \x01(\x05\"#\n\x13GetArtifactResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"L\n\x16\x44\x65leteArtifactsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x03(\t\"\x19\n\x17\x44\x65leteArtifactsResponse\"\xe2\x01\n\x19UseReplicaArtifactRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x33\n\x03put\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.PutArtifactRequestH\x00\x12\x33\n\x03get\x18\x03 \x01(\x0b\x32$.cloudless.api.v1.GetArtifactRequestH\x00\x12:\n\x06\x64\x65lete\x18\x04 \x01(\x0b\x32(.cloudless.api.v1.DeleteArtifactsRequestH\x00\x42\x0b\n\toperation\"*\n\x1aUseReplicaArtifactResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"\xdb\x01\n\x17UseLocalArtifactRequest\x12\r\n\x05scope\x18\x01 \x01(\t\x12\x33\n\x03put\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.PutArtifactRequestH\x00\x12\x33\n\x03get\x18\x03 \x01(\x0b\x32$.cloudless.api.v1.GetArtifactRequestH\x00\x12:\n\x06\x64\x65lete\x18\x04 \x01(\x0b\x32(.cloudless.api.v1.DeleteArtifactsRequestH\x00\x42\x0b\n\toperation\"(\n\x18UseLocalArtifactResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\".\n\x18GetStepCheckpointRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\"/\n\x19GetStepCheckpointResponse\x12\x12\n\ncheckpoint\x18\x01 \x01(\t\"C\n\x19SaveStepCheckpointRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x12\n\ncheckpoint\x18\x02 \x01(\t\"\x1c\n\x1aSaveStepCheckpointResponse2\xec\x05\n\x0f\x41rtifactService\x12Z\n\x0bPutArtifact\x12$.cloudless.api.v1.PutArtifactRequest\x1a%.cloudless.api.v1.PutArtifactResponse\x12Z\n\x0bGetArtifact\x12$.cloudless.api.v1.GetArtifactRequest\x1a%.cloudless.api.v1.GetArtifactResponse\x12\x66\n\x0f\x44\x65leteArtifacts\x12(.cloudless.api.v1.DeleteArtifactsRequest\x1a).cloudless.api.v1.DeleteArtifactsResponse\x12o\n\x12UseReplicaArtifact\x12+.cloudless.api.v1.UseReplicaArtifactRequest\x1a,.cloudless.api.v1.UseReplicaArtifactResponse\x12l\n\x11GetStepCheckpoint\x12*.cloudless.api.v1.GetStepCheckpointRequest\x1a+.cloudless.api.v1.GetStepCheckpointResponse\x12o\n\x12SaveStepCheckpoint\x12+.cloudless.api.v1.SaveStepCheckpointRequest\x1a,.cloudless.api.v1.SaveStepCheckpointResponse\x12i\n\x10UseLocalArtifact\x12).cloudless.api.v1.UseLocalArtifactRequest\x1a*.cloudless.api.v1.UseLocalArtifactResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63loudless/api/v1/artifact.proto\x12\x10\x63loudless.api.v1\"c\n\x12PutArtifactRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04part\x18\x04 \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\"\x15\n\x13PutArtifactResponse\"\x88\x01\n\x12GetArtifactRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04part\x18\x04 \x01(\x03\x12\x0e\n\x06offset\x18\x05 \x01(\x05\x12\x0e\n\x06length\x18\x06 \x01(\x05\x12\x11\n\tis_wanted\x18\x07 \x01(\x08\"#\n\x13GetArtifactResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"L\n\x16\x44\x65leteArtifactsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x03(\t\"\x19\n\x17\x44\x65leteArtifactsResponse\"m\n\x0b\x44irectOffer\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\r\n\x05hosts\x18\x02 \x03(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\x12\x13\n\x0b\x63\x65rtificate\x18\x04 \x01(\t\x12\r\n\x05token\x18\x05 \x01(\t\x12\x0f\n\x07lacking\x18\x06 \x03(\t\"{\n\x15OfferArtifactsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12,\n\x05offer\x18\x03 \x01(\x0b\x32\x1d.cloudless.api.v1.DirectOffer\x12\x0f\n\x07wait_ms\x18\x04 \x01(\x03\"(\n\nWantedPart\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04part\x18\x02 \x01(\x03\"F\n\x16OfferArtifactsResponse\x12,\n\x06wanted\x18\x01 \x03(\x0b\x32\x1c.cloudless.api.v1.WantedPart\"\x92\x02\n\x19UseReplicaArtifactRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x33\n\x03put\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.PutArtifactRequestH\x00\x12\x33\n\x03get\x18\x03 \x01(\x0b\x32$.cloudless.api.v1.GetArtifactRequestH\x00\x12:\n\x06\x64\x65lete\x18\x04 \x01(\x0b\x32(.cloudless.api.v1.DeleteArtifactsRequestH\x00\x12.\n\x05offer\x18\x05 \x01(\x0b\x32\x1d.cloudless.api.v1.DirectOfferH\x00\x42\x0b\n\toperation\"Y\n\x1aUseReplicaArtifactResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12-\n\x06offers\x18\x02 \x03(\x0b\x32\x1d.cloudless.api.v1.DirectOffer\"\x8b\x02\n\x17UseLocalArtifactRequest\x12\r\n\x05scope\x18\x01 \x01(\t\x12\x33\n\x03put\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.PutArtifactRequestH\x00\x12\x33\n\x03get\x18\x03 \x01(\x0b\x32$.cloudless.api.v1.GetArtifactRequestH\x00\x12:\n\x06\x64\x65lete\x18\x04 \x01(\x0b\x32(.cloudless.api.v1.DeleteArtifactsRequestH\x00\x12.\n\x05offer\x18\x05 \x01(\x0b\x32\x1d.cloudless.api.v1.DirectOfferH\x00\x42\x0b\n\toperation\"(\n\x18UseLocalArtifactResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\".\n\x18GetStepCheckpointRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\"/\n\x19GetStepCheckpointResponse\x12\x12\n\ncheckpoint\x18\x01 \x01(\t\"C\n\x19SaveStepCheckpointRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x12\n\ncheckpoint\x18\x02 \x01(\t\"\x1c\n\x1aSaveStepCheckpointResponse2\xd1\x06\n\x0f\x41rtifactService\x12Z\n\x0bPutArtifact\x12$.cloudless.api.v1.PutArtifactRequest\x1a%.cloudless.api.v1.PutArtifactResponse\x12Z\n\x0bGetArtifact\x12$.cloudless.api.v1.GetArtifactRequest\x1a%.cloudless.api.v1.GetArtifactResponse\x12\x66\n\x0f\x44\x65leteArtifacts\x12(.cloudless.api.v1.DeleteArtifactsRequest\x1a).cloudless.api.v1.DeleteArtifactsResponse\x12\x63\n\x0eOfferArtifacts\x12\'.cloudless.api.v1.OfferArtifactsRequest\x1a(.cloudless.api.v1.OfferArtifactsResponse\x12o\n\x12UseReplicaArtifact\x12+.cloudless.api.v1.UseReplicaArtifactRequest\x1a,.cloudless.api.v1.UseReplicaArtifactResponse\x12l\n\x11GetStepCheckpoint\x12*.cloudless.api.v1.GetStepCheckpointRequest\x1a+.cloudless.api.v1.GetStepCheckpointResponse\x12o\n\x12SaveStepCheckpoint\x12+.cloudless.api.v1.SaveStepCheckpointRequest\x1a,.cloudless.api.v1.SaveStepCheckpointResponse\x12i\n\x10UseLocalArtifact\x12).cloudless.api.v1.UseLocalArtifactRequest\x1a*.cloudless.api.v1.UseLocalArtifactResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,30 +36,38 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PUTARTIFACTREQUEST']._serialized_end=152
   _globals['_PUTARTIFACTRESPONSE']._serialized_start=154
   _globals['_PUTARTIFACTRESPONSE']._serialized_end=175
-  _globals['_GETARTIFACTREQUEST']._serialized_start=177
-  _globals['_GETARTIFACTREQUEST']._serialized_end=294
-  _globals['_GETARTIFACTRESPONSE']._serialized_start=296
-  _globals['_GETARTIFACTRESPONSE']._serialized_end=331
-  _globals['_DELETEARTIFACTSREQUEST']._serialized_start=333
-  _globals['_DELETEARTIFACTSREQUEST']._serialized_end=409
-  _globals['_DELETEARTIFACTSRESPONSE']._serialized_start=411
-  _globals['_DELETEARTIFACTSRESPONSE']._serialized_end=436
-  _globals['_USEREPLICAARTIFACTREQUEST']._serialized_start=439
-  _globals['_USEREPLICAARTIFACTREQUEST']._serialized_end=665
-  _globals['_USEREPLICAARTIFACTRESPONSE']._serialized_start=667
-  _globals['_USEREPLICAARTIFACTRESPONSE']._serialized_end=709
-  _globals['_USELOCALARTIFACTREQUEST']._serialized_start=712
-  _globals['_USELOCALARTIFACTREQUEST']._serialized_end=931
-  _globals['_USELOCALARTIFACTRESPONSE']._serialized_start=933
-  _globals['_USELOCALARTIFACTRESPONSE']._serialized_end=973
-  _globals['_GETSTEPCHECKPOINTREQUEST']._serialized_start=975
-  _globals['_GETSTEPCHECKPOINTREQUEST']._serialized_end=1021
-  _globals['_GETSTEPCHECKPOINTRESPONSE']._serialized_start=1023
-  _globals['_GETSTEPCHECKPOINTRESPONSE']._serialized_end=1070
-  _globals['_SAVESTEPCHECKPOINTREQUEST']._serialized_start=1072
-  _globals['_SAVESTEPCHECKPOINTREQUEST']._serialized_end=1139
-  _globals['_SAVESTEPCHECKPOINTRESPONSE']._serialized_start=1141
-  _globals['_SAVESTEPCHECKPOINTRESPONSE']._serialized_end=1169
-  _globals['_ARTIFACTSERVICE']._serialized_start=1172
-  _globals['_ARTIFACTSERVICE']._serialized_end=1920
+  _globals['_GETARTIFACTREQUEST']._serialized_start=178
+  _globals['_GETARTIFACTREQUEST']._serialized_end=314
+  _globals['_GETARTIFACTRESPONSE']._serialized_start=316
+  _globals['_GETARTIFACTRESPONSE']._serialized_end=351
+  _globals['_DELETEARTIFACTSREQUEST']._serialized_start=353
+  _globals['_DELETEARTIFACTSREQUEST']._serialized_end=429
+  _globals['_DELETEARTIFACTSRESPONSE']._serialized_start=431
+  _globals['_DELETEARTIFACTSRESPONSE']._serialized_end=456
+  _globals['_DIRECTOFFER']._serialized_start=458
+  _globals['_DIRECTOFFER']._serialized_end=567
+  _globals['_OFFERARTIFACTSREQUEST']._serialized_start=569
+  _globals['_OFFERARTIFACTSREQUEST']._serialized_end=692
+  _globals['_WANTEDPART']._serialized_start=694
+  _globals['_WANTEDPART']._serialized_end=734
+  _globals['_OFFERARTIFACTSRESPONSE']._serialized_start=736
+  _globals['_OFFERARTIFACTSRESPONSE']._serialized_end=806
+  _globals['_USEREPLICAARTIFACTREQUEST']._serialized_start=809
+  _globals['_USEREPLICAARTIFACTREQUEST']._serialized_end=1083
+  _globals['_USEREPLICAARTIFACTRESPONSE']._serialized_start=1085
+  _globals['_USEREPLICAARTIFACTRESPONSE']._serialized_end=1174
+  _globals['_USELOCALARTIFACTREQUEST']._serialized_start=1177
+  _globals['_USELOCALARTIFACTREQUEST']._serialized_end=1444
+  _globals['_USELOCALARTIFACTRESPONSE']._serialized_start=1446
+  _globals['_USELOCALARTIFACTRESPONSE']._serialized_end=1486
+  _globals['_GETSTEPCHECKPOINTREQUEST']._serialized_start=1488
+  _globals['_GETSTEPCHECKPOINTREQUEST']._serialized_end=1534
+  _globals['_GETSTEPCHECKPOINTRESPONSE']._serialized_start=1536
+  _globals['_GETSTEPCHECKPOINTRESPONSE']._serialized_end=1583
+  _globals['_SAVESTEPCHECKPOINTREQUEST']._serialized_start=1585
+  _globals['_SAVESTEPCHECKPOINTREQUEST']._serialized_end=1652
+  _globals['_SAVESTEPCHECKPOINTRESPONSE']._serialized_start=1654
+  _globals['_SAVESTEPCHECKPOINTRESPONSE']._serialized_end=1682
+  _globals['_ARTIFACTSERVICE']._serialized_start=1685
+  _globals['_ARTIFACTSERVICE']._serialized_end=2534
 # @@protoc_insertion_point(module_scope)

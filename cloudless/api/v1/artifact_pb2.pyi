@@ -26,20 +26,22 @@ class PutArtifactResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class GetArtifactRequest(_message.Message):
-    __slots__ = ("namespace", "workflow", "name", "part", "offset", "length")
+    __slots__ = ("namespace", "workflow", "name", "part", "offset", "length", "is_wanted")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LENGTH_FIELD_NUMBER: _ClassVar[int]
+    IS_WANTED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     workflow: str
     name: str
     part: int
     offset: int
     length: int
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., name: _Optional[str] = ..., part: _Optional[int] = ..., offset: _Optional[int] = ..., length: _Optional[int] = ...) -> None: ...
+    is_wanted: bool
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., name: _Optional[str] = ..., part: _Optional[int] = ..., offset: _Optional[int] = ..., length: _Optional[int] = ..., is_wanted: bool = ...) -> None: ...
 
 class GetArtifactResponse(_message.Message):
     __slots__ = ("data",)
@@ -61,35 +63,83 @@ class DeleteArtifactsResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class DirectOffer(_message.Message):
+    __slots__ = ("node", "hosts", "port", "certificate", "token", "lacking")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    HOSTS_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    LACKING_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    hosts: _containers.RepeatedScalarFieldContainer[str]
+    port: int
+    certificate: str
+    token: str
+    lacking: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, node: _Optional[str] = ..., hosts: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., certificate: _Optional[str] = ..., token: _Optional[str] = ..., lacking: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class OfferArtifactsRequest(_message.Message):
+    __slots__ = ("namespace", "workflow", "offer", "wait_ms")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    OFFER_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    offer: DirectOffer
+    wait_ms: int
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., offer: _Optional[_Union[DirectOffer, _Mapping]] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+
+class WantedPart(_message.Message):
+    __slots__ = ("name", "part")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PART_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    part: int
+    def __init__(self, name: _Optional[str] = ..., part: _Optional[int] = ...) -> None: ...
+
+class OfferArtifactsResponse(_message.Message):
+    __slots__ = ("wanted",)
+    WANTED_FIELD_NUMBER: _ClassVar[int]
+    wanted: _containers.RepeatedCompositeFieldContainer[WantedPart]
+    def __init__(self, wanted: _Optional[_Iterable[_Union[WantedPart, _Mapping]]] = ...) -> None: ...
+
 class UseReplicaArtifactRequest(_message.Message):
-    __slots__ = ("replica_id", "put", "get", "delete")
+    __slots__ = ("replica_id", "put", "get", "delete", "offer")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     PUT_FIELD_NUMBER: _ClassVar[int]
     GET_FIELD_NUMBER: _ClassVar[int]
     DELETE_FIELD_NUMBER: _ClassVar[int]
+    OFFER_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     put: PutArtifactRequest
     get: GetArtifactRequest
     delete: DeleteArtifactsRequest
-    def __init__(self, replica_id: _Optional[str] = ..., put: _Optional[_Union[PutArtifactRequest, _Mapping]] = ..., get: _Optional[_Union[GetArtifactRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteArtifactsRequest, _Mapping]] = ...) -> None: ...
+    offer: DirectOffer
+    def __init__(self, replica_id: _Optional[str] = ..., put: _Optional[_Union[PutArtifactRequest, _Mapping]] = ..., get: _Optional[_Union[GetArtifactRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteArtifactsRequest, _Mapping]] = ..., offer: _Optional[_Union[DirectOffer, _Mapping]] = ...) -> None: ...
 
 class UseReplicaArtifactResponse(_message.Message):
-    __slots__ = ("data",)
+    __slots__ = ("data", "offers")
     DATA_FIELD_NUMBER: _ClassVar[int]
+    OFFERS_FIELD_NUMBER: _ClassVar[int]
     data: bytes
-    def __init__(self, data: _Optional[bytes] = ...) -> None: ...
+    offers: _containers.RepeatedCompositeFieldContainer[DirectOffer]
+    def __init__(self, data: _Optional[bytes] = ..., offers: _Optional[_Iterable[_Union[DirectOffer, _Mapping]]] = ...) -> None: ...
 
 class UseLocalArtifactRequest(_message.Message):
-    __slots__ = ("scope", "put", "get", "delete")
+    __slots__ = ("scope", "put", "get", "delete", "offer")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     PUT_FIELD_NUMBER: _ClassVar[int]
     GET_FIELD_NUMBER: _ClassVar[int]
     DELETE_FIELD_NUMBER: _ClassVar[int]
+    OFFER_FIELD_NUMBER: _ClassVar[int]
     scope: str
     put: PutArtifactRequest
     get: GetArtifactRequest
     delete: DeleteArtifactsRequest
-    def __init__(self, scope: _Optional[str] = ..., put: _Optional[_Union[PutArtifactRequest, _Mapping]] = ..., get: _Optional[_Union[GetArtifactRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteArtifactsRequest, _Mapping]] = ...) -> None: ...
+    offer: DirectOffer
+    def __init__(self, scope: _Optional[str] = ..., put: _Optional[_Union[PutArtifactRequest, _Mapping]] = ..., get: _Optional[_Union[GetArtifactRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteArtifactsRequest, _Mapping]] = ..., offer: _Optional[_Union[DirectOffer, _Mapping]] = ...) -> None: ...
 
 class UseLocalArtifactResponse(_message.Message):
     __slots__ = ("data",)

@@ -50,6 +50,11 @@ class ArtifactServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.DeleteArtifactsRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.DeleteArtifactsResponse.FromString,
                 _registered_method=True)
+        self.OfferArtifacts = channel.unary_unary(
+                '/cloudless.api.v1.ArtifactService/OfferArtifacts',
+                request_serializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.OfferArtifactsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.OfferArtifactsResponse.FromString,
+                _registered_method=True)
         self.UseReplicaArtifact = channel.unary_unary(
                 '/cloudless.api.v1.ArtifactService/UseReplicaArtifact',
                 request_serializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.UseReplicaArtifactRequest.SerializeToString,
@@ -91,6 +96,13 @@ class ArtifactServiceServicer(object):
 
     def DeleteArtifacts(self, request, context):
         """Deletes artifacts, or whole groups. Repeatable.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def OfferArtifacts(self, request, context):
+        """Tells the nodes of a batch how to reach its client, which sends files on demand. Repeatable.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -141,6 +153,11 @@ def add_ArtifactServiceServicer_to_server(servicer, server):
                     servicer.DeleteArtifacts,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.DeleteArtifactsRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.DeleteArtifactsResponse.SerializeToString,
+            ),
+            'OfferArtifacts': grpc.unary_unary_rpc_method_handler(
+                    servicer.OfferArtifacts,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.OfferArtifactsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_artifact__pb2.OfferArtifactsResponse.SerializeToString,
             ),
             'UseReplicaArtifact': grpc.unary_unary_rpc_method_handler(
                     servicer.UseReplicaArtifact,
@@ -244,6 +261,33 @@ class ArtifactService(object):
             '/cloudless.api.v1.ArtifactService/DeleteArtifacts',
             cloudless_dot_api_dot_v1_dot_artifact__pb2.DeleteArtifactsRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_artifact__pb2.DeleteArtifactsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def OfferArtifacts(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.ArtifactService/OfferArtifacts',
+            cloudless_dot_api_dot_v1_dot_artifact__pb2.OfferArtifactsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_artifact__pb2.OfferArtifactsResponse.FromString,
             options,
             channel_credentials,
             insecure,

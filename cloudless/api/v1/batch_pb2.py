@@ -25,15 +25,15 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/api/v1/batch.proto\x12\x10\x63loudless.api.v1\"`\n\x17ListBatchObjectsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06prefix\x18\x03 \x01(\t\x12\x12\n\npage_token\x18\x04 \x01(\t\"(\n\x0b\x42\x61tchObject\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04\x65tag\x18\x02 \x01(\t\"c\n\x18ListBatchObjectsResponse\x12.\n\x07objects\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.BatchObject\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"5\n\x06ItemId\x12\x0b\n\x03run\x18\x01 \x01(\x03\x12\r\n\x05token\x18\x02 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x03 \x01(\x05\"|\n\tBatchItem\x12$\n\x02id\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.ItemId\x12\x11\n\titem_json\x18\x02 \x01(\t\x12\r\n\x05group\x18\x03 \x01(\t\x12\x12\n\ncheckpoint\x18\x04 \x01(\t\x12\x13\n\x0bspeculative\x18\x05 \x01(\x08\"\xbc\x01\n\nItemResult\x12$\n\x02id\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.ItemId\x12.\n\x07outcome\x18\x02 \x01(\x0e\x32\x1d.cloudless.api.v1.ItemOutcome\x12\x10\n\x08\x61rtifact\x18\x03 \x01(\t\x12\x13\n\x0b\x64uration_ms\x18\x04 \x01(\x03\x12\x0c\n\x04\x63ode\x18\x05 \x01(\t\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x12\n\ncheckpoint\x18\x07 \x01(\t\"Y\n\x08HeldItem\x12$\n\x02id\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.ItemId\x12\x13\n\x0bspeculative\x18\x02 \x01(\x08\x12\x12\n\ncheckpoint\x18\x03 \x01(\t\"\xd5\x01\n\x14\x45xchangeItemsRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12-\n\x07results\x18\x02 \x03(\x0b\x32\x1c.cloudless.api.v1.ItemResult\x12(\n\x04held\x18\x03 \x03(\x0b\x32\x1a.cloudless.api.v1.HeldItem\x12\r\n\x05renew\x18\x04 \x01(\x08\x12\r\n\x05limit\x18\x05 \x01(\x05\x12\x0f\n\x07wait_ms\x18\x06 \x01(\x03\x12\x12\n\ntypical_ms\x18\x07 \x01(\x03\x12\r\n\x05unfit\x18\x08 \x01(\t\"\x9a\x01\n\x15\x45xchangeItemsResponse\x12*\n\x05items\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.BatchItem\x12*\n\x08unwanted\x18\x02 \x03(\x0b\x32\x18.cloudless.api.v1.ItemId\x12)\n\x07\x61\x64opted\x18\x03 \x03(\x0b\x32\x18.cloudless.api.v1.ItemId\"`\n\x15ListBatchNodesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x13\n\x0brunning_max\x18\x03 \x01(\x05\x12\r\n\x05input\x18\x04 \x01(\t\"_\n\x10RunningBatchItem\x12\x0b\n\x03run\x18\x01 \x01(\x03\x12\r\n\x05token\x18\x02 \x01(\x03\x12\r\n\x05input\x18\x03 \x01(\t\x12\x0c\n\x04node\x18\x04 \x01(\t\x12\x12\n\nrunning_ms\x18\x05 \x01(\x03\"]\n\tBatchNode\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x12\n\nreplica_id\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\r\n\x05items\x18\x05 \x01(\x05\"\x8c\x01\n\x16ListBatchNodesResponse\x12*\n\x05nodes\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.BatchNode\x12\x11\n\tworkloads\x18\x02 \x03(\t\x12\x33\n\x07running\x18\x03 \x03(\x0b\x32\".cloudless.api.v1.RunningBatchItem*\x99\x01\n\x0bItemOutcome\x12\x1c\n\x18ITEM_OUTCOME_UNSPECIFIED\x10\x00\x12\x1a\n\x16ITEM_OUTCOME_SUCCEEDED\x10\x01\x12\x17\n\x13ITEM_OUTCOME_FAILED\x10\x02\x12\x1c\n\x18ITEM_OUTCOME_INTERRUPTED\x10\x03\x12\x19\n\x15ITEM_OUTCOME_RETURNED\x10\x04\x32\xc0\x02\n\x0c\x42\x61tchService\x12`\n\rExchangeItems\x12&.cloudless.api.v1.ExchangeItemsRequest\x1a\'.cloudless.api.v1.ExchangeItemsResponse\x12\x63\n\x0eListBatchNodes\x12\'.cloudless.api.v1.ListBatchNodesRequest\x1a(.cloudless.api.v1.ListBatchNodesResponse\x12i\n\x10ListBatchObjects\x12).cloudless.api.v1.ListBatchObjectsRequest\x1a*.cloudless.api.v1.ListBatchObjectsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/api/v1/batch.proto\x12\x10\x63loudless.api.v1\"`\n\x17ListBatchObjectsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06prefix\x18\x03 \x01(\t\x12\x12\n\npage_token\x18\x04 \x01(\t\"(\n\x0b\x42\x61tchObject\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04\x65tag\x18\x02 \x01(\t\"c\n\x18ListBatchObjectsResponse\x12.\n\x07objects\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.BatchObject\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"5\n\x06ItemId\x12\x0b\n\x03run\x18\x01 \x01(\x03\x12\r\n\x05token\x18\x02 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x03 \x01(\x05\"|\n\tBatchItem\x12$\n\x02id\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.ItemId\x12\x11\n\titem_json\x18\x02 \x01(\t\x12\r\n\x05group\x18\x03 \x01(\t\x12\x12\n\ncheckpoint\x18\x04 \x01(\t\x12\x13\n\x0bspeculative\x18\x05 \x01(\x08\"\xbc\x01\n\nItemResult\x12$\n\x02id\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.ItemId\x12.\n\x07outcome\x18\x02 \x01(\x0e\x32\x1d.cloudless.api.v1.ItemOutcome\x12\x10\n\x08\x61rtifact\x18\x03 \x01(\t\x12\x13\n\x0b\x64uration_ms\x18\x04 \x01(\x03\x12\x0c\n\x04\x63ode\x18\x05 \x01(\t\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x12\n\ncheckpoint\x18\x07 \x01(\t\"Y\n\x08HeldItem\x12$\n\x02id\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.ItemId\x12\x13\n\x0bspeculative\x18\x02 \x01(\x08\x12\x12\n\ncheckpoint\x18\x03 \x01(\t\"\x81\x02\n\x14\x45xchangeItemsRequest\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12-\n\x07results\x18\x02 \x03(\x0b\x32\x1c.cloudless.api.v1.ItemResult\x12(\n\x04held\x18\x03 \x03(\x0b\x32\x1a.cloudless.api.v1.HeldItem\x12\r\n\x05renew\x18\x04 \x01(\x08\x12\r\n\x05limit\x18\x05 \x01(\x05\x12\x0f\n\x07wait_ms\x18\x06 \x01(\x03\x12\x12\n\ntypical_ms\x18\x07 \x01(\x03\x12\r\n\x05unfit\x18\x08 \x01(\t\x12\x13\n\x0btransfer_ms\x18\t \x01(\x03\x12\x15\n\rtypical_bytes\x18\n \x01(\x03\"\x9a\x01\n\x15\x45xchangeItemsResponse\x12*\n\x05items\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.BatchItem\x12*\n\x08unwanted\x18\x02 \x03(\x0b\x32\x18.cloudless.api.v1.ItemId\x12)\n\x07\x61\x64opted\x18\x03 \x03(\x0b\x32\x18.cloudless.api.v1.ItemId\"`\n\x15ListBatchNodesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x13\n\x0brunning_max\x18\x03 \x01(\x05\x12\r\n\x05input\x18\x04 \x01(\t\"_\n\x10RunningBatchItem\x12\x0b\n\x03run\x18\x01 \x01(\x03\x12\r\n\x05token\x18\x02 \x01(\x03\x12\r\n\x05input\x18\x03 \x01(\t\x12\x0c\n\x04node\x18\x04 \x01(\t\x12\x12\n\nrunning_ms\x18\x05 \x01(\x03\"]\n\tBatchNode\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x12\n\nreplica_id\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\r\n\x05items\x18\x05 \x01(\x05\"\x8c\x01\n\x16ListBatchNodesResponse\x12*\n\x05nodes\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.BatchNode\x12\x11\n\tworkloads\x18\x02 \x03(\t\x12\x33\n\x07running\x18\x03 \x03(\x0b\x32\".cloudless.api.v1.RunningBatchItem*\x99\x01\n\x0bItemOutcome\x12\x1c\n\x18ITEM_OUTCOME_UNSPECIFIED\x10\x00\x12\x1a\n\x16ITEM_OUTCOME_SUCCEEDED\x10\x01\x12\x17\n\x13ITEM_OUTCOME_FAILED\x10\x02\x12\x1c\n\x18ITEM_OUTCOME_INTERRUPTED\x10\x03\x12\x19\n\x15ITEM_OUTCOME_RETURNED\x10\x04\x32\xc0\x02\n\x0c\x42\x61tchService\x12`\n\rExchangeItems\x12&.cloudless.api.v1.ExchangeItemsRequest\x1a\'.cloudless.api.v1.ExchangeItemsResponse\x12\x63\n\x0eListBatchNodes\x12\'.cloudless.api.v1.ListBatchNodesRequest\x1a(.cloudless.api.v1.ListBatchNodesResponse\x12i\n\x10ListBatchObjects\x12).cloudless.api.v1.ListBatchObjectsRequest\x1a*.cloudless.api.v1.ListBatchObjectsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.batch_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_ITEMOUTCOME']._serialized_start=1561
-  _globals['_ITEMOUTCOME']._serialized_end=1714
+  _globals['_ITEMOUTCOME']._serialized_start=1605
+  _globals['_ITEMOUTCOME']._serialized_end=1758
   _globals['_LISTBATCHOBJECTSREQUEST']._serialized_start=50
   _globals['_LISTBATCHOBJECTSREQUEST']._serialized_end=146
   _globals['_BATCHOBJECT']._serialized_start=148
@@ -49,17 +49,17 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HELDITEM']._serialized_start=663
   _globals['_HELDITEM']._serialized_end=752
   _globals['_EXCHANGEITEMSREQUEST']._serialized_start=755
-  _globals['_EXCHANGEITEMSREQUEST']._serialized_end=968
-  _globals['_EXCHANGEITEMSRESPONSE']._serialized_start=971
-  _globals['_EXCHANGEITEMSRESPONSE']._serialized_end=1125
-  _globals['_LISTBATCHNODESREQUEST']._serialized_start=1127
-  _globals['_LISTBATCHNODESREQUEST']._serialized_end=1223
-  _globals['_RUNNINGBATCHITEM']._serialized_start=1225
-  _globals['_RUNNINGBATCHITEM']._serialized_end=1320
-  _globals['_BATCHNODE']._serialized_start=1322
-  _globals['_BATCHNODE']._serialized_end=1415
-  _globals['_LISTBATCHNODESRESPONSE']._serialized_start=1418
-  _globals['_LISTBATCHNODESRESPONSE']._serialized_end=1558
-  _globals['_BATCHSERVICE']._serialized_start=1717
-  _globals['_BATCHSERVICE']._serialized_end=2037
+  _globals['_EXCHANGEITEMSREQUEST']._serialized_end=1012
+  _globals['_EXCHANGEITEMSRESPONSE']._serialized_start=1015
+  _globals['_EXCHANGEITEMSRESPONSE']._serialized_end=1169
+  _globals['_LISTBATCHNODESREQUEST']._serialized_start=1171
+  _globals['_LISTBATCHNODESREQUEST']._serialized_end=1267
+  _globals['_RUNNINGBATCHITEM']._serialized_start=1269
+  _globals['_RUNNINGBATCHITEM']._serialized_end=1364
+  _globals['_BATCHNODE']._serialized_start=1366
+  _globals['_BATCHNODE']._serialized_end=1459
+  _globals['_LISTBATCHNODESRESPONSE']._serialized_start=1462
+  _globals['_LISTBATCHNODESRESPONSE']._serialized_end=1602
+  _globals['_BATCHSERVICE']._serialized_start=1761
+  _globals['_BATCHSERVICE']._serialized_end=2081
 # @@protoc_insertion_point(module_scope)

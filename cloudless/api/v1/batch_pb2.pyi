@@ -102,7 +102,7 @@ class HeldItem(_message.Message):
     def __init__(self, id: _Optional[_Union[ItemId, _Mapping]] = ..., speculative: bool = ..., checkpoint: _Optional[str] = ...) -> None: ...
 
 class ExchangeItemsRequest(_message.Message):
-    __slots__ = ("replica_id", "results", "held", "renew", "limit", "wait_ms", "typical_ms", "unfit")
+    __slots__ = ("replica_id", "results", "held", "renew", "limit", "wait_ms", "typical_ms", "unfit", "transfer_ms", "typical_bytes")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     HELD_FIELD_NUMBER: _ClassVar[int]
@@ -111,6 +111,8 @@ class ExchangeItemsRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     TYPICAL_MS_FIELD_NUMBER: _ClassVar[int]
     UNFIT_FIELD_NUMBER: _ClassVar[int]
+    TRANSFER_MS_FIELD_NUMBER: _ClassVar[int]
+    TYPICAL_BYTES_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     results: _containers.RepeatedCompositeFieldContainer[ItemResult]
     held: _containers.RepeatedCompositeFieldContainer[HeldItem]
@@ -119,7 +121,9 @@ class ExchangeItemsRequest(_message.Message):
     wait_ms: int
     typical_ms: int
     unfit: str
-    def __init__(self, replica_id: _Optional[str] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ..., held: _Optional[_Iterable[_Union[HeldItem, _Mapping]]] = ..., renew: bool = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., typical_ms: _Optional[int] = ..., unfit: _Optional[str] = ...) -> None: ...
+    transfer_ms: int
+    typical_bytes: int
+    def __init__(self, replica_id: _Optional[str] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ..., held: _Optional[_Iterable[_Union[HeldItem, _Mapping]]] = ..., renew: bool = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., typical_ms: _Optional[int] = ..., unfit: _Optional[str] = ..., transfer_ms: _Optional[int] = ..., typical_bytes: _Optional[int] = ...) -> None: ...
 
 class ExchangeItemsResponse(_message.Message):
     __slots__ = ("items", "unwanted", "adopted")

@@ -44,8 +44,9 @@ def install(
     provided: Collection[str] = (),
     on_build: Callable[[str], None] | None = None,
     never_built: Collection[str] = (),
-) -> None:
-    """Fills `target` from a requirements file, a pyproject.toml, a uv.lock or a pylock.toml.
+) -> bool:
+    """Fills `target` from a requirements file, a pyproject.toml, a uv.lock or a pylock.toml. Returns whether a package
+    has come from a path on this machine.
 
     Relative paths start at `directory`, by default that of the file. The distributions in `provided` are left out,
     unless the file is a lock. A package of an index that has no wheel is built only if `on_build` is given, which gets
@@ -77,7 +78,9 @@ def install(
             reason="BuildFailed",
             remedy="check the requirements; each that is not pure Python needs a wheel for that platform",
         )
+    is_local = any(b"file:" in each.read_bytes() for each in target.glob("*.dist-info/direct_url.json"))
     _make_portable(target)
+    return is_local
 
 
 def needing_wheels(failure: FailedPrecondition) -> set[str]:

@@ -73,10 +73,20 @@ class Artifacts:
         await self._copies.delete(self._named(request), _few(request))
         return pb.DeleteArtifactsResponse()
 
+    async def OfferArtifacts(self, request: pb.OfferArtifactsRequest, context: Any) -> pb.OfferArtifactsResponse:
+        scope, request.offer.node = self._named(request), ""
+        await self._copies.offer(scope, request.offer)
+        return pb.OfferArtifactsResponse(wanted=await self._copies.board.take_wanted(scope, wait_ms=request.wait_ms))
+
     async def UseReplicaArtifact(
         self, request: pb.UseReplicaArtifactRequest, context: Any
     ) -> pb.UseReplicaArtifactResponse:
         scope, group = await self._reach(request.replica_id)
+        if request.HasField("offer") and not group:
+            request.offer.node = current().caller.name
+            if request.offer.certificate:
+                await self._copies.offer(scope, request.offer)
+            return pb.UseReplicaArtifactResponse(offers=self._copies.board.offers(scope, node=request.offer.node))
         names = [request.put.name] if request.HasField("put") else _few(request.delete).names
         reached = [request.get.name] if request.HasField("get") else names
         if any(name.partition("/")[0] != group if group else STEP_GROUP.match(name) for name in reached):
@@ -144,6 +154,7 @@ SERVICERS: Final = (
             Method("PutArtifact", operate(in_namespace), READ, f"PUT {_ROUTE}", at_most_once=True),
             Method("GetArtifact", operate(in_namespace), READ, f"GET {_ROUTE}", at_most_once=True),
             Method("DeleteArtifacts", operate(in_namespace), READ, f"DELETE {_ROUTE}"),
+            Method("OfferArtifacts", operate(in_namespace), READ, f"POST {_ROUTE}/offer", at_most_once=True),
             Method("UseReplicaArtifact", AGENT, LOCAL, None),
             Method("GetStepCheckpoint", AGENT, READ, None, own_barrier=True),
             Method("SaveStepCheckpoint", AGENT, WRITE, None, audit=Audit.DENIALS),

@@ -10,11 +10,13 @@ from typing import Final, Protocol
 
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import artifact_pb2 as pb
+from cloudless.coordinator.workflows.artifacts.board import Board
 from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, Unavailable
 from cloudless.workflow import artifacts
 
 _PEER_S: Final = 10.0
+_OFFER_S: Final = 1.0
 _AVOID_MS: Final = 30_000  # a peer that failed gets no copies for this long, so that it delays no write
 
 
@@ -42,6 +44,7 @@ class Copies:
         self._files, self._peers, self._clock = files, peers, clock
         self._heir, self._is_inheriting = heir, is_inheriting
         self._avoided_until_ms: dict[str, int] = {}
+        self.board = Board(clock)
 
     async def locally(self, request: pb.UseLocalArtifactRequest, *, is_input: bool = False) -> bytes:
         files, scope, put, get = self._files, request.scope, request.put, request.get
@@ -49,7 +52,15 @@ class Copies:
             case "put":
                 await asyncio.to_thread(files.put, scope, put.name, put.part, put.data, is_input=is_input)
             case "get":
-                return await asyncio.to_thread(files.get, scope, get.name, get.part, get.offset, get.length)
+                try:
+                    return await asyncio.to_thread(files.get, scope, get.name, get.part, get.offset, get.length)
+                except NotFound:
+                    # A missing part is looked for on every coordinator, so the client's learns of it too.
+                    if get.is_wanted:
+                        self.board.note_wanted(scope, get.name, get.part)
+                    raise
+            case "offer":
+                self.board.note_offer(scope, request.offer)
             case "delete":
                 await asyncio.to_thread(files.delete, scope, request.delete.names)
             case _:
@@ -96,6 +107,13 @@ class Copies:
         await self.locally(request)
         asked = (self._ask(peer, request) for peer in self._peers.ids() if not self._is_avoided(peer))
         await asyncio.gather(*asked, return_exceptions=True)
+
+    async def offer(self, scope: str, offer: pb.DirectOffer) -> None:
+        """Tells every coordinator that answers in time. Raises InvalidArgument."""
+        self.board.note_offer(scope, offer)
+        request = pb.UseLocalArtifactRequest(scope=scope, offer=offer)
+        told = (self._peers.use_artifact(peer, request, timeout_s=_OFFER_S) for peer in self._peers.ids())
+        await asyncio.gather(*told, return_exceptions=True)
 
     def _in_order(self, name: str) -> list[str]:
         return sorted(self._peers.ids(), key=lambda peer: zlib.crc32(f"{peer}/{name}".encode()))

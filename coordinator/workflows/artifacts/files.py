@@ -23,7 +23,6 @@ from cloudless.workflow import artifacts
 
 FORMAT: Final = b"\x01"
 _SCOPE: Final = re.compile(r"[0-9]{1,19}-[0-9a-f]{16}")
-_PARTS_MAX: Final = 2**20
 
 
 def scope_of(version: WorkflowVersion) -> str:
@@ -105,7 +104,7 @@ class ArtifactFiles:
         return self._root / scope
 
     def _path(self, scope: str, name: str, part: int) -> Path:
-        if not artifacts.NAME.fullmatch(name) or not 0 <= part < _PARTS_MAX:
+        if not artifacts.NAME.fullmatch(name) or not 0 <= part < artifacts.PARTS_MAX:
             remedy = "write GROUP/NAME, with lower-case letters, digits and hyphens; an artifact has at most 1 TiB"
             raise InvalidArgument(f"there is no part {part} of {name[:140]!r}", reason="BadArtifact", remedy=remedy)
         return self._directory(scope) / f"{name}.{part}"

@@ -56,7 +56,8 @@ def _worker(state: State, node_id: str, replica_id: str) -> dispatch.Worker | No
 def _check(request: pb.ExchangeItemsRequest) -> None:
     if max(len(request.results), request.limit) > batches.EXCHANGE_MAX or len(request.held) > batches.HELD_MAX:
         raise InvalidArgument("the exchange has too many items", reason="BadReport")
-    if min(request.limit, request.typical_ms, request.wait_ms) < 0 or len(request.unfit) > _TEXT_CHARS_MAX:
+    amounts = request.limit, request.typical_ms, request.transfer_ms, request.typical_bytes, request.wait_ms
+    if min(amounts) < 0 or len(request.unfit) > _TEXT_CHARS_MAX:
         raise InvalidArgument("a value of the exchange is out of range", reason="BadReport")
     spans = [text for each in request.results for text in (each.artifact, each.checkpoint)]
     for text in filter(None, (*spans, *(each.checkpoint for each in request.held))):

@@ -36,7 +36,7 @@ REDELIVERY_MS: Final = 60_000
 LOST: Final = Failure("Lost", "its node no longer has it, and it may have run in part or in whole")
 COPIES_MAX: Final = 2
 SLOW_MS_MIN: Final = 500
-SLOW_PERCENT: Final = 120  # of the time that the idle node usually takes
+SLOW_PERCENT: Final = 120  # of the time that the idle node would take
 _ITEMS_BYTES_MAX: Final = 2**20
 _CHECKPOINT: Final = "checkpoint"
 
@@ -68,6 +68,15 @@ def _is_open(token: Token, attempt: int) -> bool:
     """Whether a success of that attempt would count."""
     is_live = token.stage is Stage.ATTEMPT and token.status is not Status.INCIDENT
     return is_live and token.settled < attempt <= token.attempt
+
+
+def patience_ms(idle: pb.ExchangeItemsRequest, size_bytes: int) -> int:
+    """Returns how long another node must have had an item of this size before the idle node should finish it sooner.
+
+    An item that is late is expected to take as long again as it has computed. The transfer counts twice, because the
+    other node has had one too, and the copy needs another."""
+    scale = max(1.0, size_bytes / idle.typical_bytes) if idle.typical_bytes else 1.0
+    return max(SLOW_MS_MIN, int((idle.typical_ms + 2 * idle.transfer_ms) * scale * SLOW_PERCENT / 100))
 
 
 def _noted(run: Run, token: Token, name: str) -> str:
@@ -149,7 +158,10 @@ class _Exchange:
             self._events[run.id].append(events.Lose(token.id, token.attempt, result.message, output))
             return
         failure = Failure(result.code or "Failed", result.message)
-        self._events[run.id].append(events.Fail(token.id, token.attempt, failure, info=output, host=self._node))
+        # Another attempt would miss the input too, and the node is not at fault. The client sends the item again.
+        retries = 0 if result.code == batches.INPUT_MISSING else None
+        failed = events.Fail(token.id, token.attempt, failure, retries=retries, info=output, host=self._node)
+        self._events[run.id].append(failed)
 
     def _judge(self, failed_on: tuple[str, ...]) -> None:
         """This node has completed an item that those have failed."""
@@ -213,11 +225,12 @@ class _Exchange:
 
     def _copy_slowest(self, copied: Copied) -> None:
         """Nothing is left for this node, so it also starts the item that another has had for longest."""
-        patience_ms, others = max(SLOW_MS_MIN, self._request.typical_ms * SLOW_PERCENT // 100), []
+        others = []
         for run, token in self._items_in(self._pool.leased, Status.RUNNING):
             nodes = copied.get((run.id, token.id), frozenset())
             if not self._holds(token) and self._node not in (*nodes, *token.failed_on) and len(nodes) < COPIES_MAX:
-                others.append((token.attempt_ms + patience_ms * (1 + 2 * len(nodes)), run, token))
+                waits_ms = patience_ms(self._request, batches.item_of(task_input(run, token)).size)
+                others.append((token.attempt_ms + waits_ms * (1 + 2 * len(nodes)), run, token))
         for slow_at_ms, run, token in sorted(others, key=lambda each: each[0])[: self._request.limit]:
             if slow_at_ms > self._transaction.now_ms:
                 self._answer.slow_at_ms = slow_at_ms

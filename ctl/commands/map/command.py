@@ -140,6 +140,9 @@ def map_(
     ] = False,
     keep: Annotated[bool, _flag("--keep", help="Keep such results, and run only inputs without one.")] = False,
     detach: Annotated[bool, _flag("-d", "--detach", help="Return once all inputs are sent.")] = False,
+    no_direct: Annotated[
+        bool, _flag("--no-direct", help="Open no port for nodes, so that all files pass a coordinator.")
+    ] = False,
     cancel: Annotated[str, _flag("--cancel", metavar="BATCH", help="End a batch that goes on in the fabric.")] = "",
     output: options.DataOutput = "table",
 ) -> int:
@@ -175,8 +178,9 @@ def map_(
     An item may run more than once: after a failure, when its device sleeps, or because it is among the last slow ones.
     Exactly one result counts. Use --at-most-once if a second start would do harm.
 
-    Ctrl-C detaches, and the batch goes on. The same command again does only what is missing. The exit status is 1 if an
-    item failed; with --halt, it is that of GNU parallel.
+    Nodes fetch files from this machine as they need them, and keep them for the next batch. Ctrl-C sends the rest and
+    detaches, and the batch goes on. The same command again does only what is missing. The exit status is 1 if an item
+    failed; with --halt, it is that of GNU parallel.
     """
     if cancel:
         ended = batch.cancel(app.client.send, app.namespace, cancel)
@@ -210,6 +214,7 @@ def map_(
         allow_unsandboxed=allow_unsandboxed,
         existing=existing,
         detach=detach,
+        direct=not no_direct,
         merge=merge,
         halt=halt,
         programs=programs,

@@ -136,8 +136,9 @@ class Display(Observer):
 
     def detached(self) -> None:
         if (summary := self.summary) is not None and summary.is_submitted and not summary.halted:
+            goes_on = "goes on only as far as nodes have its files" if summary.needs_client else "goes on in the fabric"
             self.note(
-                f"{summary.batch} goes on in the fabric. The same command collects its results and sends what is "
+                f"{summary.batch} {goes_on}. The same command collects its results and sends what is "
                 f"missing; `cloudlessctl map --cancel {summary.batch}` ends it."
             )
 
@@ -146,6 +147,13 @@ class Display(Observer):
         counts |= {"failed": len(summary.failed), "pending": summary.pending}
         kept = sorted(self._kept, key=lambda each: each.number) if keeps_order else self._kept
         data = {"batch": summary.batch, **counts, "nodes": summary.by_node, "items": list(map(_plain, kept))}
+        traffic = summary.traffic
+        data["bytes"] = {
+            "sentDirectly": traffic.sent_directly,
+            "receivedDirectly": traffic.received_directly,
+            "sentRelayed": traffic.sent_relayed,
+            "receivedRelayed": traffic.received_relayed,
+        }
         return data | ({"halted": summary.halted} if summary.halted else {})
 
 

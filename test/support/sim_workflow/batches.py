@@ -10,9 +10,9 @@ import json
 import random
 import weakref
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from cloudless.agent.steps.batches.feeder import Collected, Feeder, Task
 from cloudless.api.v1 import batch_pb2 as pb
@@ -87,7 +87,7 @@ class Device(Host):
         self._feeder = Feeder(
             self.replica_id,
             self.each,
-            _Runner(self),
+            self.batch.runner(self),
             exchange=self._exchange,
             slots=lambda: 2,
             is_active=lambda: not self.is_paused,
@@ -145,7 +145,7 @@ class Device(Host):
             self.world.loop.enter(self.process, lambda: on_end(entry.task))
 
 
-class _Runner:
+class Runner:
     """Implements `feeder.Runner`."""
 
     problem = ""
@@ -208,23 +208,35 @@ class Batch:
         self.devices = [Device(self, number) for number in range(len(profile.slowness))]
         self._pages: dict[int, list[str]] = {}
 
+    def runner(self, device: Device) -> Runner:
+        return Runner(device)
+
+    def item(self, text: str) -> Any:
+        return text
+
+    def has_troubles(self) -> bool:
+        return bool(self.fabric.profile.faults or self.profile.device_faults)
+
+    def troubles(self, until_s: float) -> list[Awaitable[None]]:
+        return [self._trouble(each, until_s) for each in self.devices]
+
     async def run(self) -> None:
         fabric, world, faults = self.fabric, self.fabric.world, Faults(self.fabric)
         await self.submit()
-        await self._place()
+        await self.place()
         started_s = world.loop.time()
         async with asyncio.TaskGroup() as group:
             computing = group.create_task(self._compute())
             until_s, world.stalling = started_s + fabric.profile.fault_phase_s, True
-            troubles = asyncio.gather(faults.run(until_s), *(self._trouble(each, until_s) for each in self.devices))
-            if fabric.profile.faults or self.profile.device_faults:
+            troubles = asyncio.gather(faults.run(until_s), *self.troubles(until_s))
+            if self.has_troubles():
                 await troubles
             world.stalling = False
             faults.heal()
-            await self._drain()
+            await self.drain()
             self.took_s = world.loop.time() - started_s
             computing.cancel()
-        self._check()
+        self.check()
         for _ in range(int(_STUCK_S)):
             if all(each.deleting for each in fabric.ledger.state.workloads.values()):
                 return
@@ -244,15 +256,26 @@ class Batch:
             info = m.DeviceInfo(capacity=ResourceAmounts(2000, 2**30), runtimes=runtimes, spec_schema=SPEC_SCHEMA)
             await write(c.ReportNode(device.name, m.NodeState.READY, "connected", info))
         for first in range(0, self.profile.items, _PAGE):
-            texts = [str(each) for each in range(first, min(first + _PAGE, self.profile.items))]
-            start = StartRequest(NAMESPACE, WORKFLOW, json.dumps({"items": texts}, separators=(",", ":")), key=texts[0])
-            self._pages[(await fabric.call(lambda engine: engine.start(start)))[0]] = texts  # noqa: B023
-        while not fabric.ledger.state.workloads:  # noqa: ASYNC110
+            await self.start_page([str(each) for each in range(first, min(first + _PAGE, self.profile.items))])
+        await self._workload()
+
+    async def start_page(self, texts: list[str]) -> None:
+        items = json.dumps({"items": list(map(self.item, texts))}, separators=(",", ":"))
+        start = StartRequest(NAMESPACE, WORKFLOW, items, key=str(len(self._pages)))
+        self._pages[(await self.fabric.call(lambda engine: engine.start(start)))[0]] = texts
+
+    async def _workload(self) -> m.WorkloadRecord:
+        while True:
+            if found := [each for each in self.fabric.ledger.state.workloads.values() if not each.deleting]:
+                return found[0]
             await asyncio.sleep(0.1)
 
-    async def _place(self) -> None:
-        workloads, write = list(self.fabric.ledger.state.workloads.values()), self.fabric.world.write
-        name, worker = workloads[0].metadata.name, workloads[0].spec.batch
+    async def place(self) -> None:
+        """Gives each device a replica of the workload, unless it has one."""
+        workload, write = await self._workload(), self.fabric.world.write
+        if self.devices[0].replica_id.startswith(f"{workload.metadata.name}-"):
+            return
+        name, worker = workload.metadata.name, workload.spec.batch
         assert worker is not None
         planned = tuple(
             c.PlannedReplica(f"{name}-{each.name}", 1, m.PlacementDecision(each.name)) for each in self.devices
@@ -261,6 +284,8 @@ class Batch:
         for device, replica in zip(self.devices, planned, strict=True):
             running = c.ReportedReplica(replica.replica_id, m.ReplicaStatus(m.ReplicaPhase.READY))
             await write(c.ReportReplicas(device.name, (running,)))
+            device.end()
+            device.entries.clear()
             device.replica_id, device.each = replica.replica_id, worker.each
         for device in self.devices:
             device.start()
@@ -293,7 +318,7 @@ class Batch:
             device.changed()
             device.start()
 
-    async def _drain(self) -> None:
+    async def drain(self) -> None:
         loop, ledger = self.fabric.world.loop, self.fabric.ledger
         changed_s, done = loop.time(), 0
         while ledger.state.table(LiveRun) and not self.fabric.world.failures:
@@ -307,28 +332,32 @@ class Batch:
             )
             assert not left, f"an item has no result: {left}"
 
-    def _check(self) -> None:
-        failed = 0
+    def ends(self) -> dict[str, list[Any]]:
+        """Returns the details of the records with which each item has ended."""
+        ends: dict[str, list[Any]] = {text: [] for texts in self._pages.values() for text in texts}
         for run_id, texts in self._pages.items():
-            ends = defaultdict(list)
             for record in self.fabric.ledger.history[run_id]:
                 if (
                     record.type in ("step.succeeded", "step.failed")
                     and (detail := json.loads(record.detail)).get("role") == "item"
                 ):
                     ends[texts[record.index]].append(detail)
-            for text in texts:
-                assert ends[text], f"an item has no result: {text}"
-                assert len(ends[text]) == 1, f"an item has two results: {text}"
-                assert len(self.starts[text]) <= 1 or not self.profile.at_most_once, f"an item started twice: {text}"
-                if (output := ends[text][0].get("output")) is None:
-                    failed += 1
-                    assert self.profile.at_most_once, f"item {text} failed on {self.starts[text]}: {ends[text]}"
-                    assert ends[text][0]["error"]["code"] in ("Interrupted", "Lost"), ends[text]
-                    continue
-                assert output["node"] in self.starts[text]
-                assert output["artifact"] == _result(text, output["node"]), f"item {text} has another's result"
-                self.done_by[output["node"]] += 1
+        return ends
+
+    def check(self) -> None:
+        failed = 0
+        for text, ends in self.ends().items():
+            assert ends, f"an item has no result: {text}"
+            assert len(ends) == 1, f"an item has two results: {text}"
+            assert len(self.starts[text]) <= 1 or not self.profile.at_most_once, f"an item started twice: {text}"
+            if (output := ends[0].get("output")) is None:
+                failed += 1
+                assert self.profile.at_most_once, f"item {text} failed on {self.starts[text]}: {ends}"
+                assert ends[0]["error"]["code"] in ("Interrupted", "Lost"), ends
+                continue
+            assert output["node"] in self.starts[text]
+            assert output["artifact"] == _result(text, output["node"]), f"item {text} has another's result"
+            self.done_by[output["node"]] += 1
         self.fabric.world.counts["items"] += self.done_by.total()
         self.fabric.world.counts["items failed"] += failed
         self.fabric.world.counts["items started again"] += sum(len(each) - 1 for each in self.starts.values() if each)

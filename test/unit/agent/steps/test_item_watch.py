@@ -16,6 +16,7 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.runtime_api import StepDirectory
 from cloudless.agent.steps.batches import output
 from cloudless.agent.steps.batches.feeders import Feeders
+from cloudless.agent.steps.batches.transfers import Sharing
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import artifact_pb2
 from cloudless.api.v1 import batch_pb2 as pb
@@ -37,6 +38,7 @@ class Node:
     def __init__(self, path):
         self.path, self.queue, self.results, self.unfit, self.evictions = path, [], {}, "", []
         self.others_bytes, self.memory_bytes, self._texts = 0, 1000 * MIB, []
+        self.cached_bytes = 0
         batch_shell.make_pipes(path)
         environment = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: str(path)}
         self.shell = subprocess.Popen(batch_shell.with_loop(CONTAINER).process, env=environment, start_new_session=True)
@@ -57,11 +59,15 @@ class Node:
 
     def read(self):
         used = subprocess.run(["du", "-sk", self.path], capture_output=True, check=False).stdout.split()[0]
-        free_bytes = 20 * MIB - self.others_bytes - 1024 * int(used)
+        free_bytes = 20 * MIB - self.others_bytes - self.cached_bytes - 1024 * int(used)
         return Reading(self.memory_bytes, 1000 * MIB, volumes=(Volume("/data", free_bytes, 20 * MIB),))
 
     def limits(self):
         return Limits(disk_bytes=4 * MIB)
+
+    def trim(self):
+        freed, self.cached_bytes = self.cached_bytes, 0
+        return int(freed > 0)
 
     async def call(self, service, method, request):
         if service == "Artifact":
@@ -89,6 +95,7 @@ class Node:
             read_object=Mock(),
             gauges=self,
             evict=lambda _, cause: self.evictions.append(cause),
+            sharing=Sharing("n", Mock(trim=self.trim), list, bool),
         )
         each = BatchCommand(("sh", "{}"), slots=2, **fields)
         self.assignment = Assignment("r", spec=WorkloadSpec(containers=(CONTAINER,), batch=BatchWorker(each=each)))
@@ -142,6 +149,14 @@ async def test_the_item_that_fills_the_disk_fails_and_the_one_beside_it_goes_on(
             await eventually(lambda: node.evictions)
     assert (failed.outcome, failed.code) == (pb.ITEM_OUTCOME_FAILED, "ScratchExceeded")
     assert len(node.evictions) == (place != "big")
+
+
+async def test_a_disk_that_the_cache_fills_gets_its_space_back_and_takes_items(node):
+    node.cached_bytes = 16 * MIB
+    node.offer(":")
+    async with node.agent():
+        assert (await node.result(1)).outcome == pb.ITEM_OUTCOME_SUCCEEDED
+    assert (node.cached_bytes, node.unfit) == (0, "")
 
 
 async def test_a_disk_that_something_else_fills_fails_no_item_and_the_node_takes_none_until_it_has_space(node):

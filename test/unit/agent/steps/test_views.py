@@ -41,7 +41,7 @@ def agent(node, script, **fields):
 def offer(node, text="input"):
     own = trees.Tree()
     own.add("input")
-    node.offer(text, t=node.store(own.archive()))
+    node.offer(text, t=node.store(trees.compressed(own.archive())))
 
 
 async def outcome(node):

@@ -133,3 +133,17 @@ async def test_during_a_handover_a_part_needs_both_disks_and_is_not_taken_for_lo
     cluster.down = set()
     await leaving.put(SCOPE, PUT, is_input=False)  # although that peer has just failed
     assert len(cluster.parts()) == 2
+
+
+async def test_a_client_learns_on_any_coordinator_what_a_node_wants_on_another(tmp_path):
+    cluster, client = Cluster(tmp_path), pb.DirectOffer(certificate="0" * 64, token="t")
+    await cluster.members["c1"].offer(SCOPE, client)
+    assert cluster.members["c2"].board.offers(SCOPE, node="n") == [client]
+    assert cluster.members["c2"].board.offers("8-" + "0" * 16, node="n") == []
+    for name, is_wanted in (("g/a", False), ("g/b", True)):
+        with pytest.raises(NotFound):
+            await cluster.members["c2"].get(SCOPE, pb.GetArtifactRequest(name=name, part=3, is_wanted=is_wanted))
+    assert await cluster.members["c1"].board.take_wanted(SCOPE, wait_ms=0) == [pb.WantedPart(name="g/b", part=3)]
+    assert await cluster.members["c1"].board.take_wanted(SCOPE, wait_ms=0) == []
+    with pytest.raises(InvalidArgument):
+        await cluster.members["c1"].offer(SCOPE, pb.DirectOffer(certificate="0" * 64, token="t" * 20_000))

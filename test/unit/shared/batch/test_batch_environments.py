@@ -57,9 +57,11 @@ class Batch:
         env = {**wanted.variables, **options.env}
         self.each = BatchCommand(packages=built.packages, programs=built.programs, env=env)
 
-    def _store(self, pieces, _):
+    def _store(self, content):
         packer = Packer(f"shared/{len(self._parts)}")
-        self._parts |= {(packer.name, at): data for at, data in [*packer.add(b"".join(pieces)), *packer.rest()]}
+        self._parts |= {
+            (packer.name, at): data for at, data in [*packer.add(b"".join(content.parts())), *packer.rest()]
+        }
         return str(packer.end_content())
 
     async def _use(self, request):
@@ -418,3 +420,30 @@ def test_a_tool_is_fetched_on_first_use_in_the_tested_version_or_the_error_names
     wheel(WHEELS, "fetched")
     assert package_tools.load("fetched").BUILD == "1 py3-none-any"
     del sys.modules["fetched"]
+
+
+def installs(batch):
+    return sum(each.startswith("installing") for each in batch.notes)
+
+
+def test_packages_are_resolved_again_only_when_a_list_or_a_directory_of_wheels_changes():
+    for name in ("tool", "more"):
+        wheel(WHEELS, name)
+    Path("requirements.txt").write_text("-r base.txt\n")
+    Path("base.txt").write_text("tool\n")
+    first, second = Batch(OLD), Batch(OLD)
+    assert (installs(first), installs(second), second.modules(OLD)) == (1, 0, ["tool"])
+    Path("base.txt").write_text("tool\nmore\n")
+    assert (installs(Batch(OLD)), installs(Batch(OLD))) == (1, 0)
+    wheel(WHEELS, "tool", "2")
+    assert Batch(NEW, OLD).run(NEW, "tool") == "2 py3-none-any"
+    assert installs(Batch(OLD)) == 0
+    for each in Path("cache/cloudless/environments").glob("?" * 32):
+        each.unlink()
+    assert installs(Batch(OLD)) == 1
+
+
+def test_a_package_from_a_path_is_installed_each_time_and_keeps_its_digest():
+    Path("requirements.txt").write_text(f"{wheel(Path('own'), 'tool').absolute()}\n")
+    first, second = Batch(OLD), Batch(OLD)
+    assert (installs(first), installs(second), first.each.packages) == (1, 1, second.each.packages)

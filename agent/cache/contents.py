@@ -1,0 +1,173 @@
+"""The files of batches that a node keeps for later ones: `content-cache/SPACE/DIGEST`, with `.shared` after the name of
+a file that all items of a batch got.
+
+A space belongs to one namespace of one fabric, so no other finds out what it holds. Nothing is synced, because readers
+check the digest. The methods block, and any thread may call them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import re
+import secrets
+import threading
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import BinaryIO, Final, NamedTuple
+
+from cloudless.host.files import make_private_directory
+
+UNUSED_S_MAX: Final = 7 * 86_400
+_FILE_BYTES_MIN: Final = 16 * 2**10  # a file counts as this much, which limits their number
+_SHARED: Final = ".shared"
+_NAME: Final = re.compile(r"[0-9a-f]{32}(\.shared)?")
+
+
+class Allowance(NamedTuple):
+    """What the owner lends. Without `namespaces`, any may use it."""
+
+    size_bytes: int
+    namespaces: Collection[str] = ()
+
+
+class ContentCache:
+    """`spare_bytes` returns how much the disk can still take before the node would run short."""
+
+    def __init__(
+        self,
+        root: Path,
+        *,
+        fabric: str,
+        allowance: Callable[[], Allowance],
+        spare_bytes: Callable[[], int],
+        now_s: Callable[[], float],
+    ) -> None:
+        self._root, self._fabric, self._allowance = root, fabric, allowance
+        self._spare_bytes, self._now_s = spare_bytes, now_s
+        self._lock = threading.Lock()
+        # Inputs, and shared files, with their sizes; the one that was used longest ago is first.
+        self._kept: tuple[dict[Path, int], dict[Path, int]] = ({}, {})
+        self._kept_bytes, self._coming_bytes = [0, 0], 0
+        found = []
+        for path in root.glob("*/*"):
+            with contextlib.suppress(OSError):
+                if _NAME.fullmatch(path.name):
+                    found.append(((status := path.stat()).st_mtime, path, status.st_size))
+                else:
+                    path.unlink()  # a download that a restart has interrupted
+        for _, path, size_bytes in sorted(found):
+            self._add(path, size_bytes)
+
+    def open(self, namespace: str, digest: str) -> BinaryIO | None:
+        """Returns the file, whose content may be damaged, or None."""
+        with self._lock:
+            for path in self._paths(namespace, digest):
+                if path in (kept := self._kept[path.suffix == _SHARED]):
+                    kept[path] = kept.pop(path)
+                    try:
+                        os.utime(path, (self._now_s(),) * 2)
+                        return path.open("rb", buffering=0)
+                    except OSError:
+                        self._remove(path)
+        return None
+
+    def drop(self, namespace: str, digest: str) -> None:
+        with self._lock:
+            for path in self._paths(namespace, digest):
+                self._remove(path)
+
+    def begin(self, namespace: str, digest: str, size_bytes: int, *, is_shared: bool) -> Download | None:
+        """Makes room for a file, or returns None. An input displaces no shared file, which is used far more often."""
+        counted_bytes = max(size_bytes, _FILE_BYTES_MIN)
+        with self._lock:
+            room_bytes = min(self._allowance().size_bytes, sum(self._kept_bytes) + self._spare_bytes())
+            room_bytes -= self._coming_bytes + counted_bytes
+            if room_bytes < (0 if is_shared else self._kept_bytes[True]):
+                return None
+            self._shrink(lambda: sum(self._kept_bytes) <= room_bytes)
+            path = self._paths(namespace, digest)[is_shared]
+            try:
+                make_private_directory(self._root)
+                path.parent.mkdir(exist_ok=True)
+                download = Download(path, lambda is_whole: self._end(download, counted_bytes, is_whole=is_whole))
+            except OSError:
+                return None
+            self._coming_bytes += counted_bytes
+        return download
+
+    def trim(self) -> int:
+        """Deletes what is old, what the owner no longer allows, and what the disk needs. Returns how many files."""
+        allowance, oldest_s = self._allowance(), self._now_s() - UNUSED_S_MAX
+        allowed = set(map(self._space, allowance.namespaces))
+        with self._lock:
+            before = sum(map(len, self._kept))
+            for path in [each for kept in self._kept for each in kept if allowed and each.parent not in allowed]:
+                self._remove(path)
+            for kept in self._kept:
+                while kept and _modified_s(path := next(iter(kept))) < oldest_s:
+                    self._remove(path)
+            room_bytes = min(allowance.size_bytes, sum(self._kept_bytes) + self._spare_bytes())
+            self._shrink(lambda: sum(self._kept_bytes) <= room_bytes)
+            return before - sum(map(len, self._kept))
+
+    def _end(self, download: Download, counted_bytes: int, *, is_whole: bool) -> None:
+        with self._lock:
+            self._coming_bytes -= counted_bytes
+            with contextlib.suppress(OSError):
+                if is_whole:
+                    self._remove(download.path)
+                    os.utime(download.partial, (self._now_s(),) * 2)
+                    download.partial.rename(download.path)
+                    self._add(download.path, counted_bytes)
+            with contextlib.suppress(OSError):
+                download.partial.unlink(missing_ok=True)
+
+    def _shrink(self, is_enough: Callable[[], bool]) -> None:
+        for kept in self._kept:
+            while kept and not is_enough():
+                self._remove(next(iter(kept)))
+
+    def _add(self, path: Path, size_bytes: int) -> None:
+        is_shared = path.suffix == _SHARED
+        self._kept[is_shared][path] = max(size_bytes, _FILE_BYTES_MIN)
+        self._kept_bytes[is_shared] += self._kept[is_shared][path]
+
+    def _remove(self, path: Path) -> None:
+        is_shared = path.suffix == _SHARED
+        self._kept_bytes[is_shared] -= self._kept[is_shared].pop(path, 0)
+        with contextlib.suppress(OSError):
+            path.unlink()
+
+    def _space(self, namespace: str) -> Path:
+        return self._root / hashlib.sha256(f"{self._fabric}/{namespace}".encode()).hexdigest()[:32]
+
+    def _paths(self, namespace: str, digest: str) -> tuple[Path, Path]:
+        return (space := self._space(namespace)) / digest, space / f"{digest}{_SHARED}"
+
+
+class Download:
+    """A file on its way into the cache, which is at `partial` meanwhile. After an error of the disk it is not kept."""
+
+    def __init__(self, path: Path, on_end: Callable[[bool], None]) -> None:
+        self.path, self.partial, self._on_end = path, path.with_name(f"new-{secrets.token_hex(8)}"), on_end
+        self._file, self._has_failed = self.partial.open("xb", buffering=0), False
+
+    def write(self, data: bytes) -> None:
+        try:
+            self._has_failed = self._has_failed or self._file.write(data) != len(data)
+        except OSError:
+            self._has_failed = True
+
+    def end(self, *, is_whole: bool) -> None:
+        with contextlib.suppress(OSError):
+            self._file.close()
+        self._on_end(is_whole and not self._has_failed)
+
+
+def _modified_s(path: Path) -> float:
+    try:
+        return path.stat().st_mtime
+    except OSError:
+        return 0.0

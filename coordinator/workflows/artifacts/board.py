@@ -1,0 +1,90 @@
+"""What the client and the nodes of a batch tell each other about direct transfers.
+
+It is kept in memory on every coordinator, and its authors repeat it, so a restart or a lost copy does no harm.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import re
+from dataclasses import dataclass, field
+from typing import Final
+
+from cloudless.aio.clock import Clock
+from cloudless.api.v1 import artifact_pb2 as pb
+from cloudless.errors import InvalidArgument
+
+CLIENT_MS: Final = 10_000  # for which an offer counts
+NODE_MS: Final = 30_000
+WANTED_MS: Final = 5000
+WAIT_MS_MAX: Final = 5000
+SHOWN_MAX: Final = 8  # clients, and nodes
+_OFFERS_MAX: Final = 64  # of each kind
+_WANTED_MAX: Final = 4096
+_OFFER_BYTES_MAX: Final = 16 * 2**10
+_CERTIFICATE: Final = re.compile(r"[0-9a-f]{64}")
+
+
+@dataclass(slots=True)
+class _Batch:
+    """Each entry has the time at which it ends."""
+
+    clients: dict[str, tuple[int, pb.DirectOffer]] = field(default_factory=dict)  # by certificate
+    nodes: dict[str, tuple[int, pb.DirectOffer]] = field(default_factory=dict)
+    wanted: dict[tuple[str, int], int] = field(default_factory=dict)
+    is_wanted: asyncio.Event = field(default_factory=asyncio.Event)
+    until_ms: int = 0
+
+
+class Board:
+    """A batch is identified by the scope of its artifacts."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._batches: dict[str, _Batch] = {}
+
+    def note_offer(self, scope: str, offer: pb.DirectOffer) -> None:
+        """Raises InvalidArgument."""
+        is_valid = _CERTIFICATE.fullmatch(offer.certificate) and 0 <= offer.port < 2**16
+        if not is_valid or offer.ByteSize() > _OFFER_BYTES_MAX:
+            raise InvalidArgument("an offer has a certificate's SHA-256, a port, and at most 16 KiB", reason="BadValue")
+        batch, now_ms = self._batch(scope), self._clock.monotonic_ms()
+        offers, key = (batch.nodes, offer.node) if offer.node else (batch.clients, offer.certificate)
+        if key in offers or len(offers) < _OFFERS_MAX:
+            offers[key] = now_ms + (NODE_MS if offer.node else CLIENT_MS), offer
+
+    def offers(self, scope: str, *, node: str) -> list[pb.DirectOffer]:
+        """Returns the latest clients, and the other nodes that have been there for longest."""
+        batch = self._batch(scope)
+        clients = [offer for _, offer in batch.clients.values()][-SHOWN_MAX:]
+        others = (offer for _, offer in batch.nodes.values() if offer.node != node)
+        return [*clients, *itertools.islice(others, SHOWN_MAX)]
+
+    def note_wanted(self, scope: str, name: str, part: int) -> None:
+        batch = self._batch(scope)
+        if batch.clients and len(batch.wanted) < _WANTED_MAX:
+            batch.wanted[name, part] = self._clock.monotonic_ms() + WANTED_MS
+            batch.is_wanted.set()
+
+    async def take_wanted(self, scope: str, *, wait_ms: int) -> list[pb.WantedPart]:
+        """Returns the parts that nodes have missed since the last call, and waits for one if there is none."""
+        batch = self._batch(scope)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(min(wait_ms, WAIT_MS_MAX) / 1000):
+                await batch.is_wanted.wait()
+        wanted, batch.wanted, now_ms = batch.wanted, {}, self._clock.monotonic_ms()
+        batch.is_wanted.clear()
+        return [pb.WantedPart(name=name, part=part) for (name, part), until_ms in wanted.items() if until_ms > now_ms]
+
+    def _batch(self, scope: str) -> _Batch:
+        now_ms = self._clock.monotonic_ms()
+        if scope not in self._batches:
+            self._batches = {key: each for key, each in self._batches.items() if each.until_ms > now_ms}
+        batch = self._batches.setdefault(scope, _Batch())
+        batch.until_ms = now_ms + NODE_MS
+        for offers in (batch.clients, batch.nodes):
+            for key in [key for key, (until_ms, _) in offers.items() if until_ms <= now_ms]:
+                del offers[key]
+        return batch

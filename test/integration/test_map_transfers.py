@@ -1,0 +1,156 @@
+"""The bytes that `map` moves, as its client and the nodes count them."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import signal
+import urllib.request
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from cloudless.testing.package_files import wheel
+from cloudless.testing.waiting import until
+
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("map"), pytest.mark.timeout(600)]
+
+MB = 10**6
+SERVER = ("-l", "node=server")
+
+
+@pytest.fixture(autouse=True)
+def here(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / ".state"))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / ".cache"))
+
+
+def inputs(count, size):
+    Path("in").mkdir()
+    for number in range(count):
+        Path("in", str(number)).write_bytes(os.urandom(size))
+
+
+def fetched(pool):
+    """Returns the bytes that the node `server` has got, by their source."""
+    (target,) = (each["targets"][0] for each in pool.fabric.scrape_targets() if each["labels"]["instance"] == "server")
+    with urllib.request.urlopen(f"http://{target}/metrics", timeout=30) as response:
+        found = re.findall(r'cloudless_batch_fetched_bytes_total{source="(\w+)"} (\S+)', response.read().decode())
+    return Counter({source: int(float(value)) for source, value in found})
+
+
+def moved(pool, *arguments, **options):
+    out, said = pool.map("-o", "json", *arguments, **options)
+    return json.loads(out)["bytes"], said
+
+
+def are_copies(count):
+    return all(Path(f"out/in/{at}/copy").read_bytes() == Path(f"in/{at}").read_bytes() for at in range(count))
+
+
+def test_an_edit_of_the_script_moves_neither_model_nor_inputs_and_resolves_nothing(pool):
+    inputs(3, MB)
+    Path("model.bin").write_bytes(model := os.urandom(90 * MB))
+    Path("requirements.txt").write_text("tool\n")
+    pip = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(wheel(Path(".wheels"), "tool").parent.absolute())}
+    script = "import hashlib, tool\nprint(hashlib.sha256(open('model.bin', 'rb').read()).hexdigest(), %r)\n"
+    command = ("in/*", *SERVER, "--results", "out", "--overwrite", "--", "python", "work.py")
+    Path("work.py").write_text(script % "first")
+    first, said = moved(pool, *command, env=pip)
+    assert (93 * MB <= sum(first.values()) < 94 * MB, "installing" in said) == (True, True)
+    Path("work.py").write_text(script % "second")
+    before, (second, said) = fetched(pool), moved(pool, *command, env=pip)
+    assert (sum(second.values()) < MB / 10, "installing" in said) == (True, False)
+    assert (fetched(pool) - before).keys() == {"cache"}
+    assert Path("out/in/2/stdout").read_text() == f"{hashlib.sha256(model).hexdigest()} second\n"
+
+
+def test_another_namespace_gets_nothing_from_the_cache(pool):
+    inputs(1, MB)
+    pool.map("in/0", *SERVER, "--", "wc", "-c")
+    before = fetched(pool)
+    pool.map("-n", "stranger", "in/0", *SERVER, "--", "wc", "-c")
+    assert fetched(pool) - before == {"client": MB}
+
+
+@pytest.mark.parametrize("node", ["server", "laptop", "phone"])
+def test_inputs_and_results_pass_no_coordinator_and_move_once(pool, node):
+    inputs(10, 3 * MB)
+    counts, _ = moved(pool, "in/*", "-l", f"node={node}", "--results", "out", "--", "cp {} copy")
+    assert counts["sentDirectly"] == 30 * MB
+    assert 30 * MB < counts["receivedDirectly"] < 31 * MB
+    assert counts["sentRelayed"] + counts["receivedRelayed"] < MB / 10
+    assert are_copies(10)
+    assert sorted(os.listdir("out/.cloudless-map")) == ["journal"]
+
+
+def test_without_a_direct_way_a_model_passes_the_coordinators_once_and_not_after_an_edit(pool):
+    inputs(6, 2 * MB)
+    Path("model.bin").write_bytes(os.urandom(20 * MB))
+    command = ("in/*", "--no-direct", *SERVER, "--results", "out", "--overwrite", "--")
+    first, _ = moved(pool, *command, "cp {} copy; wc -c <model.bin")
+    assert (first["sentDirectly"], first["receivedDirectly"], are_copies(6)) == (0, 0, True)
+    assert 32 * MB <= first["sentRelayed"] < 35 * MB
+    assert moved(pool, *command, "wc -c model.bin {}")[0]["sentRelayed"] < MB / 10
+
+
+def test_a_node_gets_a_model_from_another_that_has_it(pool):
+    Path("model.bin").write_bytes(os.urandom(20 * MB))
+    script = "wc -c <model.bin; [ {} = a ] || [ $CLOUDLESS_NODE = server ] || sleep 600"
+    command = ("-l", "pair=yes", "--no-direct", "-j", "1", "--results", "out", "--", script, ":::", "a", "b", "c")
+    pool.fabric.ctl("label", "node", "laptop", "pair=yes")
+    before = fetched(pool)
+    with pool.start(*command) as client:
+        try:
+            until(lambda: list(Path("out").glob("*/stdout")), timeout_s=120)
+            pool.fabric.ctl("label", "node", "server", "pair=yes")
+            assert client.wait(timeout=120) == 0
+        finally:
+            client.kill()
+            for node in ("laptop", "server"):
+                pool.fabric.ctl("label", "node", node, "pair-")
+    assert fetched(pool) - before == {"node": 20 * MB}
+
+
+def test_ctrl_c_hands_the_inputs_over_and_after_a_kill_the_same_command_finishes(pool):
+    inputs(12, MB)
+    command = ("in/*", *SERVER, "-j", "1", "--at-most-once", "--results", "out", "--", "sleep 0.3; cp {} copy")
+
+    def interrupt(how, *, done):
+        with pool.start(*command) as client:
+            until(lambda: len(list(Path("out").glob("in/*"))) >= done, timeout_s=120)
+            client.send_signal(how)
+            return client.stderr.read()
+
+    interrupt(signal.SIGKILL, done=1)
+    assert "goes on in the fabric" in interrupt(signal.SIGINT, done=len(os.listdir("out/in")) + 2)
+    until(lambda: {each["phase"] for each in pool.fabric.get("runs")} == {"Succeeded"}, timeout_s=120)
+    assert moved(pool, *command)[0]["sentDirectly"] == 0
+    assert are_copies(12)
+    assert pool.fabric.get("workflows") == []
+
+
+def test_an_input_that_changes_before_a_node_has_it_fails_alone(pool):
+    inputs(2, MB)
+    command = ("in/*", "-l", "late=yes", "--results", "out", "--", "cp {} copy")
+    with pool.start(*command) as client:
+        try:
+            until(lambda: pool.fabric.get("runs"), timeout_s=120)
+            Path("in/1").write_bytes(os.urandom(MB))
+            pool.fabric.ctl("label", "node", "server", "late=yes")
+            said = client.communicate(timeout=120)[1]
+        finally:
+            client.kill()
+            pool.fabric.ctl("label", "node", "server", "late-")
+    assert "failed: in/1: in/1 changed before a node had it; repeat the command" in said
+    assert are_copies(1)
+
+
+def test_a_model_is_loaded_once_for_each_group_of_inputs(pool):
+    Path("work.py").write_text("import sys\nprint('load', *sys.argv[1:], sep='\\n')\n")
+    out, _ = pool.map(*SERVER, "-N", "50", "--", "python", "work.py", ":::", *map(str, range(200)))
+    assert Counter(out.split()) == Counter(["load"] * 4 + list(map(str, range(200))))
