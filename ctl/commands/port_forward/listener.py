@@ -8,17 +8,13 @@ until then the call can be retried on another coordinator or replica.
 from __future__ import annotations
 
 import contextlib
-import queue
 import socket
-import struct
 import threading
 import time
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from cloudless.aio.flow import Receipts, Window
-from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls.port_relay import PortRelay
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -27,15 +23,10 @@ from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 
-if TYPE_CHECKING:
-    from cloudless.api.v1 import types_pb2
-
 CONNECTIONS_MAX: Final = 120  # concurrent connections; a node serves 128 channels
 RETRY_MS: Final = 10_000  # long enough for a coordinator failover
 _RETRY_DELAY_S: Final = 0.2
-_CHUNK_BYTES: Final = 64 * 1024
 _BACKLOG: Final = 128
-_ABORT: Final = struct.pack("ii", 1, 0)  # SO_LINGER: close with a reset
 # Error reasons specific to one replica; another replica of the workload may work.
 _OF_THIS_REPLICA: Final = frozenset(
     {"ReplicaNotFound", "ReplicaNotPlaced", "ReplicaNotRunning", "NodeNotConnected", "PortUnreachable"}
@@ -155,7 +146,10 @@ class Forwarder:
 
     def _serve(self, accepted: socket.socket, address: Any, port: int) -> None:
         try:
-            Connection(self._app, self._target, accepted, port).run()
+            with contextlib.closing(PortRelay(self._app.client, accepted)) as relay:
+                accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                self._open(relay, port)
+                relay.run()
         except CloudlessError as error:
             self._report(f"{address[0]}:{address[1]}", port, error)
             if isinstance(error, NotFound) and self._target.single:
@@ -163,63 +157,17 @@ class Forwarder:
         finally:
             self._slots.release()
 
-    def _report(self, source: str, port: int, error: CloudlessError) -> None:
-        self._app.note(f"error: {source} -> {self._target.name}, port {port}: {error.message}")
-        if error.remedy and error.reason not in self._hinted:
-            self._hinted.add(error.reason)
-            self._app.note(f"hint: {error.remedy}")
-
-
-class Connection:
-    """One accepted connection and its RPC, which is retried as long as no data has been sent."""
-
-    def __init__(self, app: App, target: Target, accepted: socket.socket, port: int) -> None:
-        self._app = app
-        self._target = target
-        self._socket = accepted
-        self._port = port
-        self._messages: Iterator[Any] = iter(())
-        self._cancel: Any = None
-        self._over = threading.Event()
-        self._client_left = False
-        self._outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
-        self._window = Window()
-
-    def run(self) -> None:
-        """Returns when both sides have ended, and closes the socket, with a reset unless they ended gracefully. Raises
-        the error of a failed connection attempt, or Unavailable (`Cut`)."""
-        whole = False
-        try:
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._open()
-            whole = self._relay()
-        finally:
-            self._end()
-            self._window.close()
-            if not whole:
-                with contextlib.suppress(OSError):
-                    self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _ABORT)
-            with contextlib.suppress(OSError):
-                self._socket.shutdown(socket.SHUT_RD)  # wakes the thread that reads it
-            self._socket.close()
-
-    def _end(self) -> None:
-        self._over.set()
-        self._outgoing.put(None)
-        if self._cancel is not None:
-            self._cancel()
-            self._cancel = None
-
-    def _open(self) -> None:
-        """Returns once the replica's side is connected."""
+    def _open(self, relay: PortRelay, port: int) -> None:
+        """Returns once the replica's side is connected. Tries other coordinators and replicas for a while."""
         began_ms = self._app.clock.monotonic_ms()
         while True:
             replica = None
             try:
                 replica = self._target.replica()
-                return self._try(replica)
+                start = control_pb2.PortForwardStart(namespace=replica.namespace, replica_id=replica.id, port=port)
+                return relay.open(start)
             except CloudlessError as error:
-                self._end()
+                relay.cancel()
                 if replica is not None and error.reason in _OF_THIS_REPLICA:
                     self._target.mark_failed(replica)
                 elsewhere = error.reason in _OF_THIS_REPLICA and not self._target.single
@@ -228,82 +176,8 @@ class Connection:
                     raise
             time.sleep(_RETRY_DELAY_S)
 
-    def _try(self, replica: types_pb2.Replica) -> None:
-        start = control_pb2.PortForwardStart(namespace=replica.namespace, replica_id=replica.id, port=self._port)
-        outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
-        self._outgoing = outgoing
-        self._over = threading.Event()
-        outgoing.put(control_pb2.PortForwardRequest(start=start))
-        self._messages, self._cancel = rpc.PortForward(self._app.client, iter(outgoing.get, None))
-        for message in self._messages:
-            if message.WhichOneof("message") == "connected":
-                return
-        raise Unavailable("the coordinator ended the call before the connection was established", reason="Cut")
-
-    def _read(self, over: threading.Event) -> None:
-        """Reads from the local client, on its own thread, at most one window ahead of the replica's
-        acknowledgements."""
-        while not over.is_set():
-            try:
-                data = self._socket.recv(_CHUNK_BYTES)
-            except OSError:
-                if not over.is_set():  # the local client has disconnected
-                    self._client_left = True
-                    self._end()
-                return
-            if not data:
-                break
-            if not self._window.take(len(data)):
-                return
-            self._outgoing.put(control_pb2.PortForwardRequest(data=data))
-        self._outgoing.put(control_pb2.PortForwardRequest(data_end=True))
-
-    def _write(self, incoming: queue.SimpleQueue[bytes | None]) -> None:
-        """Writes to the local client, on its own thread so that acknowledgements are never blocked. Stops at b"" (the
-        replica closed its side) or None (the call ended, gracefully or not)."""
-        receipts = Receipts()
-        try:
-            while data := incoming.get():
-                self._socket.sendall(data)
-                if total := receipts.add(len(data)):
-                    self._outgoing.put(control_pb2.PortForwardRequest(received_bytes=total))
-            if data is not None:
-                self._socket.shutdown(socket.SHUT_WR)
-        except OSError:  # the local client has closed the connection
-            if not self._over.is_set():
-                self._client_left = True
-                self._end()
-
-    def _relay(self) -> bool:
-        """Relays data in both directions until the end. Returns whether both sides closed gracefully."""
-        incoming: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        reader = threading.Thread(target=self._read, args=(self._over,), daemon=True)
-        writer = threading.Thread(target=self._write, args=(incoming,), daemon=True)
-        ended = False
-        reader.start()
-        writer.start()
-        try:
-            for message in self._messages:
-                kind = message.WhichOneof("message")
-                if kind == "data":
-                    incoming.put(message.data)
-                elif kind == "received_bytes":
-                    self._window.acknowledge(message.received_bytes)
-                elif kind == "data_end":
-                    ended = True
-                    incoming.put(b"")
-            if ended:
-                writer.join()  # finish writing the received data
-        except CloudlessError as error:
-            if self._client_left:
-                return False
-            if isinstance(error, Unavailable):
-                raise Unavailable(
-                    f"the connection was interrupted: {error.message}",
-                    reason="Cut",
-                    remedy="connect again: new connections go through another coordinator",
-                ) from None
-            raise
-        finally:
-            incoming.put(None)
-        return ended and not self._client_left
+    def _report(self, source: str, port: int, error: CloudlessError) -> None:
+        self._app.note(f"error: {source} -> {self._target.name}, port {port}: {error.message}")
+        if error.remedy and error.reason not in self._hinted:
+            self._hinted.add(error.reason)
+            self._app.note(f"hint: {error.remedy}")
