@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-from collections.abc import Callable, Iterable, Sequence
+import numbers
+import os
+from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +31,22 @@ class _Calls(Observer):
             self._on_result(result)
 
 
+def _checked(value: object) -> str | Path:
+    """Returns an input as a path or text. A number, a date or the like stands for its text, and a `repr` does not."""
+    if isinstance(value, Path):
+        return value
+    has_text = type(value).__str__ is not object.__str__ and not isinstance(value, Collection) and not callable(value)
+    if isinstance(value, str | numbers.Number) or has_text:
+        return str(value)
+    if isinstance(value, os.PathLike):
+        return Path(os.fsdecode(value))
+    raise InvalidArgument(
+        f"an input is text or a path, not {type(value).__name__}",
+        reason="BadInput",
+        remedy="encode it, as with json.dumps, or pass objects to a function with cloudless.dask",
+    )
+
+
 def run(
     send: Callable[[Call], Any],
     namespace: str,
@@ -43,6 +61,9 @@ def run(
     from cloudless.batch.inputs import Given, Values
     from cloudless.workflow import value_lists
 
+    if callable(inputs) or callable(command):
+        remedy = "to map a function, use a Dask cluster: from cloudless.dask import Cluster"
+        raise InvalidArgument("map runs a command, not a Python function", reason="BadCommand", remedy=remedy)
     if isinstance(inputs, str) or isinstance(command, str):
         raise InvalidArgument("inputs and command are lists", remedy='write a shell script as ["gzip < {} | wc -c"]')
     if results is None and on_result is None:
@@ -51,9 +72,9 @@ def run(
     given: list[Given]
     if any(isinstance(each, tuple | list) for each in listed):
         rows = (each if isinstance(each, tuple | list) else (each,) for each in listed)
-        given = [Values((tuple(map(str, row)),)) for row in rows]
+        given = [Values((tuple(str(_checked(value)) for value in row),)) for row in rows]
         options = dataclasses.replace(options, form=options.form or value_lists.LIST)
     else:
-        given = [each if isinstance(each, Path) else str(each) for each in listed]
+        given = list(map(_checked, listed))
     directory = None if results is None else Path(results)
     return batch.run(send, namespace, given, command, results=directory, options=options, observer=_Calls(on_result))
