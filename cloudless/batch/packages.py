@@ -73,7 +73,7 @@ def requirements_of(script: Path | None, options: MapOptions) -> Requirements | 
 
 
 def _of_script(script: Path) -> Requirements | None:
-    if block := _BLOCK.search(_text(script)):
+    if block := _BLOCK.search(text_of(script)):
         stated = _parsed(re.sub(r"(?m)^# ?", "", block[1]), f"the `# /// script` block of {script}")
         if not all(each[:1].isalnum() for each in stated.dependencies):
             raise _refused(f"dependencies in {script} must be a list of requirements")
@@ -132,19 +132,19 @@ def _of_file(path: Path) -> Requirements:
     if path.name in _OTHER_LOCKS:
         raise _refused(f"{path} is a lock file that uv cannot read", "export it as pylock.toml or requirements.txt")
     is_lock = path.name == "uv.lock" or path.suffix == ".toml"
-    return Requirements(path, _read(path), path, python=_parsed(_text(path), path).requires_python if is_lock else "")
+    return Requirements(path, _read(path), path, python=_parsed(text_of(path), path).requires_python if is_lock else "")
 
 
 def _of_project(path: Path) -> Requirements:
-    project = _parsed(_text(path), path, table="project")
+    project = _parsed(text_of(path), path, table="project")
     if lock := next(filter(Path.is_file, map(path.with_name, ("uv.lock", "pylock.toml"))), None):
         locked = _of_file(lock)
-        names = {_canonical(each) for each in re.findall(r'(?m)^name = "(.*)"', _text(lock))}
+        names = {_canonical(each) for each in re.findall(r'(?m)^name = "(.*)"', text_of(lock))}
         for each in project.dependencies:
             if ";" not in each and (name := _canonical(re.split(r"[^\w.-]", each.strip())[0])) not in names:
                 raise _refused(f"{lock} lacks {name}, which {path.name} lists", "update it, as with `uv lock`")
         return locked._replace(python=locked.python or project.requires_python)
-    has_packages = project.dependencies or "dependencies" in project.dynamic or "[tool.poetry" in _text(path)
+    has_packages = project.dependencies or "dependencies" in project.dynamic or "[tool.poetry" in text_of(path)
     file = path if has_packages else None
     return Requirements(path, _read(path), file, python=project.requires_python, notes=_ignored_locks(path))
 
@@ -153,7 +153,7 @@ def _of_conda_file(path: Path) -> Requirements:
     import yaml
 
     try:
-        stated = msgspec.convert(yaml.safe_load(_text(path)), _CondaFile)
+        stated = msgspec.convert(yaml.safe_load(text_of(path)), _CondaFile)
     except (yaml.YAMLError, msgspec.ValidationError, RecursionError) as error:
         raise _refused(f"{path} is no environment file of conda: {' '.join(str(error).split())}") from None
     listed = [line for each in stated.dependencies if isinstance(each, dict) for line in each.get("pip") or ()]
@@ -163,7 +163,7 @@ def _of_conda_file(path: Path) -> Requirements:
     is_complete = channels and "nodefaults" in (stated.channels or ())
     return Requirements(
         path,
-        b"\0".join([_text(path).encode(), *map(_read, included)]),
+        b"\0".join([text_of(path).encode(), *map(_read, included)]),
         listed=tuple(listed),
         programs=tuple(each for each in stated.dependencies if isinstance(each, str)),
         channels=tuple(channels if is_complete else [*channels, "conda-forge"]),
@@ -189,7 +189,7 @@ def _parsed(text: str, origin: object, *, table: str = "") -> _Dependencies:
         raise _refused(f"{origin}: {error}") from None
 
 
-def _text(path: Path) -> str:
+def text_of(path: Path) -> str:
     data = _read(path)
     is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return data.decode("utf-16" if is_wide else "utf-8-sig", "replace").replace("\r\n", "\n")

@@ -5,9 +5,11 @@ from __future__ import annotations
 import hashlib
 import io
 import json
+import re
 import tarfile
 import zipfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from importlib import metadata
 from pathlib import Path
 from typing import Any
 
@@ -75,3 +77,15 @@ def _write_tar(path: Path, files: Mapping[str, str]) -> None:
             else:
                 entry.size, entry.mode = len(text.encode()), 0o755 if text.startswith("#!") else 0o644
             archive.addfile(entry, io.BytesIO(text.encode()))
+
+
+def repack_installed(directory: Path, names: Iterable[str]) -> None:
+    """Makes a wheel of each distribution that is installed here, so that a test needs no index."""
+    directory.mkdir(exist_ok=True)
+    for installed in map(metadata.distribution, names):
+        tag = re.findall(r"(?m)^Tag: (\S+)", installed.read_text("WHEEL") or "")[-1]
+        name = re.sub(r"[-.]", "_", installed.name)
+        with zipfile.ZipFile(directory / f"{name}-{installed.version}-{tag}.whl", "w") as archive:
+            for file in installed.files or ():
+                if file.parts[0] != ".." and file.suffix != ".pyc" and "tests" not in file.parts:
+                    archive.write(str(file.locate()), str(file))

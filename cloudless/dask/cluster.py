@@ -1,0 +1,232 @@
+"""The cluster manager. The scheduler runs in the caller's process, so no device's sleep or loss can take it away."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import concurrent.futures
+import contextlib
+import logging
+import secrets
+import threading
+from collections.abc import Collection, Coroutine, Generator, Sequence
+from typing import Any, Final, Self, TypeVar
+
+import dask.config
+import distributed
+from distributed.core import Status, rpc
+from distributed.deploy.cluster import Cluster as DaskCluster
+from distributed.utils import NoOpAwaitable, silence_logging_cmgr
+
+from cloudless.api.v1 import control_pb2
+from cloudless.batch.model import MapOptions
+from cloudless.batch.remote import Remote
+from cloudless.client import Client
+from cloudless.dask import caches, cleanup, comms, deployment, project, requirements
+from cloudless.dask.hub import Hub
+from cloudless.dask.pool import Pool
+from cloudless.dask.scheduler import Scheduler
+from cloudless.errors import CloudlessError, InvalidArgument, Unavailable
+
+T = TypeVar("T")
+
+log = logging.getLogger("cloudless.dask")
+
+# Dask fails a task that was on this many lost workers. Its default is 3, but here most of them are closed lids.
+_LOST_WORKERS_MAX: Final = 10
+_DELETION_S: Final = 10.0  # then the guard takes over
+_OPTIONS: Final = frozenset(
+    {"node_selector", "include", "exclude", "requirements", "programs", "env", "secrets", "allow_unsandboxed"}
+    | {"cpu_millis", "memory_bytes", "jobs", "gpus", "shm_size_bytes", "scratch_bytes"}
+)
+
+
+class Cluster(DaskCluster):
+    """A Dask cluster on the nodes of a fabric. It is ready once its first workers are, and ends with this process.
+
+    Results are unpickled here, so each node with a worker can run code in this process. Choose them by `node_selector`.
+
+    `n_workers` limits the workers, as `scale` does; by default each core that a node lends has one. `packages` has
+    further requirements. `fabric` supplies the coordinators, credential and namespace, which are by default those of
+    `cloudlessctl`. The dashboard listens on 127.0.0.1, at `dashboard_port` if that is free; None turns it off.
+    `options` are the fields of `MapOptions` for nodes, resources, files and programs, where an item is a worker.
+
+    Raises InvalidArgument, and FailedPrecondition (NoNodes, BuildFailed, WorkerCannotStart, BatchCannotStart).
+    """
+
+    def __init__(
+        self,
+        n_workers: int | None = None,
+        *,
+        packages: Sequence[str] = (),
+        fabric: Client | None = None,
+        dashboard_port: int | None = 8787,
+        asynchronous: bool = False,
+        **options: Any,
+    ) -> None:
+        if unknown := sorted(options.keys() - _OPTIONS):
+            raise TypeError(f"Cluster has no option {unknown[0]!r}; it has {', '.join(sorted(_OPTIONS))}")
+        if any(
+            isinstance(each, str)
+            for each in (packages, *map(options.get, ("include", "exclude", "programs", "secrets")))
+        ):
+            raise InvalidArgument("packages, programs, secrets, include and exclude are lists")
+        limit, self._options, self._dashboard_port = _checked(n_workers), MapOptions(**options), dashboard_port
+        self._project = project.of_caller(self._options)
+        self._requirements = requirements.requirements_of(self._project, self._options, packages)
+        given = fabric or Client.from_context()
+        self._fabric = Client(given._context, namespace=given.namespace)  # its own, because closing it ends all calls
+        self.security = distributed.Security.temporary()
+        super().__init__(asynchronous=asynchronous, quiet=True, name=f"dask-{secrets.token_hex(5)}")
+        self._pool = Pool(
+            Remote(self._fabric._transport.send, self._fabric.namespace, self.name),
+            connect=lambda address, start: self._on_loop(self._connect(address, start)),
+            retire=lambda left: self._on_loop(self.scheduler.retire_workers(target=left, close_workers=True)),
+            note=self._note,
+        )
+        self._pool.limit = limit
+        self._stop, self._stack = threading.Event(), contextlib.AsyncExitStack()
+        self._ready: concurrent.futures.Future[None] = concurrent.futures.Future()
+        self._ready.set_running_or_notify_cancel()
+        self._listening = asyncio.Event()
+        if not self.called_from_running_loop:
+            self._loop_runner.start()
+            atexit.register(self.close)
+            try:
+                self.sync(self._start)
+            except BaseException:
+                self.close()
+                raise
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        async def started() -> Self:
+            if self.status == Status.created:
+                try:
+                    await self._start()
+                except BaseException:
+                    await self._close()
+                    raise
+            return self
+
+        return started().__await__()
+
+    async def _start(self) -> None:
+        self.status, stack = Status.starting, self._stack
+        self._event_loop = asyncio.get_running_loop()
+        stack.enter_context(silence_logging_cmgr(logging.WARNING))
+        caches.register()
+        guard = cleanup.Guard(self._fabric._context, self._fabric.namespace, self.name)
+        stack.callback(self._delete, guard)
+        threading.Thread(target=self._keep_workers, name=self.name, daemon=True).start()
+        self._hub = Hub(self.name, self._fabric._transport, self.security.get_connection_args("client")["ssl_context"])
+        stack.callback(self._hub.close)
+        self.scheduler = Scheduler(
+            host="127.0.0.1",
+            port=0,
+            security=self.security,
+            dashboard=self._dashboard_port is not None,
+            dashboard_address=f"127.0.0.1:{self._dashboard_port or 0}",
+            allowed_failures=max(_LOST_WORKERS_MAX, dask.config.get("distributed.scheduler.allowed-failures")),
+        )
+        stack.push_async_callback(self.scheduler.close)
+        await self.scheduler
+        overrides = {"pickle-protocol": 4, "compression": None}  # as for the scheduler's own listener
+        await self.scheduler.listen(
+            f"{self.name}://{comms.SCHEDULER}", allow_offload=False, handshake_overrides=overrides
+        )
+        self.scheduler_comm = rpc(self.scheduler.address, connection_args=self.security.get_connection_args("client"))
+        await super()._start()
+        self._listening.set()
+        await asyncio.wrap_future(self._ready)
+        requirements.drop_foreign_warning_filters(self._requirements)
+
+    def _keep_workers(self) -> None:
+        """The pool's thread."""
+        send, namespace = self._fabric._transport.send, self._fabric.namespace
+        try:
+            wanted = requirements.with_python(self._requirements, deployment.platforms_of(self._fabric, self._options))
+            cleanup.delete_abandoned(send, namespace)
+            keys = {"certificate": self.security.tls_worker_cert, "key": self.security.tls_worker_key}
+            deployment.define(
+                Remote(send, namespace, self.name), self._project, wanted, self._options, **keys, note=self._note
+            )
+            self._pool.run(self._stop, self._ready)
+        except Exception as error:
+            if not self._ready.done():
+                self._ready.set_exception(error)
+            elif not self._stop.is_set():  # clients must not wait for workers that will never come
+                log.error("cluster %s ends: %s", self.name, error, exc_info=not isinstance(error, CloudlessError))
+                self._on_loop(self._close())
+
+    def _update_worker_status(self, op: str, msg: Any) -> None:
+        super()._update_worker_status(op, msg)
+        self._pool.arrived |= self.observed & self._pool.names()
+        self._pool.wake()
+
+    def _on_loop(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+        return asyncio.run_coroutine_threadsafe(work, self._event_loop)
+
+    async def _connect(self, address: str, start: control_pb2.PortForwardStart) -> None:
+        await self._listening.wait()
+        await self._hub.connect(address, start)
+
+    def _note(self, text: str) -> None:
+        self._log(text)
+        log.log(logging.WARNING if text.startswith(("warning:", "note:")) else logging.INFO, "%s", text)
+
+    def scale(self, n: int | None) -> Any:
+        """Limits the workers to `n`, or with None to the cores that nodes lend. A busy worker first ends its tasks."""
+        self._pool.limit = _checked(n)
+        self._pool.wake()
+        return NoOpAwaitable() if self.asynchronous else None
+
+    def scale_down(self, workers: Collection[str]) -> None:
+        """Ends the workers with these names, for `adapt`."""
+        self._pool.dismiss(workers)
+
+    @property
+    def workers(self) -> set[str]:
+        """The names of the workers that run or are requested."""
+        return self._pool.names()
+
+    async def _close(self) -> None:
+        if self.status in (Status.closing, Status.closed):
+            return
+        self._stop.set()
+        self._pool.wake()
+        for client in list(distributed.Client._instances):
+            if client.cluster is self and client.loop is self.loop:  # or it would try to reconnect
+                await client.close()
+        await super()._close()
+        await self._stack.aclose()
+
+    def _delete(self, guard: cleanup.Guard) -> None:
+        """Blocks the event loop, because a process that is exiting can start no thread."""
+        self._fabric.close()
+        with Client(self._fabric._context, timeout_s=_DELETION_S) as client:
+            remote = Remote(client._transport.send, self._fabric.namespace, self.name, on_wait=_give_up)
+            try:
+                cleanup.delete(remote)
+            except CloudlessError as error:
+                log.warning("cluster %s is not deleted yet, and a background process tries on: %s", self.name, error)
+                guard.hand_over()
+            else:
+                guard.dismiss()
+
+    def close(self, timeout: float | None = None) -> Any:
+        """Ends the workers, and deletes the cluster from the fabric."""
+        closing = super().close(timeout)
+        if not self.asynchronous:
+            atexit.unregister(self.close)
+            self._loop_runner.stop()
+        return closing
+
+
+def _give_up(cause: str) -> None:
+    raise Unavailable(cause)
+
+
+def _checked(count: int | None) -> int | None:
+    if count is not None and (not isinstance(count, int) or count < 0):
+        raise InvalidArgument(f"the number of workers must be 0 or more, not {count!r}")
+    return count

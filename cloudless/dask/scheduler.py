@@ -1,0 +1,53 @@
+"""Dask's scheduler, for workers that vanish with their devices."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+import distributed
+from dask.task_spec import DataNode, Task
+from distributed.comm.core import CommClosedError
+from distributed.protocol.serialize import Serialized, merge_and_deserialize
+from distributed.versions import get_versions
+
+_SCATTER_ATTEMPTS: Final = 5
+_SCATTER_WAIT_S: Final = 60.0  # for a worker, while the last one is being replaced
+
+
+class Scheduler(distributed.Scheduler):
+    async def scatter(
+        self,
+        data: dict[Any, Any],
+        workers: Iterable[Any] | None,
+        client: str,
+        broadcast: bool = False,
+        timeout: float = 2,
+    ) -> list[Any]:
+        """Also keeps the data, as a task that returns it. Dask would cancel all that depends on it when its worker is
+        lost, and joblib scatters each large argument."""
+        wait_s = max(timeout, _SCATTER_WAIT_S)
+        for attempts_left in reversed(range(_SCATTER_ATTEMPTS)):
+            try:
+                keys = await super().scatter(data, workers, client, broadcast, wait_s)
+                break
+            except CommClosedError:
+                if not attempts_left:
+                    raise
+        for key in keys:
+            if (task := self.tasks.get(key)) is not None and task.run_spec is None:
+                task.run_spec, task.priority = _returning(key, data[key]), (0, 0, 0)
+        return keys
+
+    async def add_worker(self, comm: Any, *, versions: dict[str, Any], **others: Any) -> None:
+        """Spares clients a warning about packages that their project does not use, and about Python's patch level."""
+        own = get_versions()["packages"]
+        differing = {name: version for name, version in versions["packages"].items() if version and name != "python"}
+        await super().add_worker(comm, versions=versions | {"packages": own | differing}, **others)
+
+
+def _returning(key: Any, value: Any) -> DataNode | Task:
+    """Returns a task whose result is the value. It uses nothing of this module, which workers lack."""
+    if not isinstance(value, Serialized):
+        return DataNode(key, value)
+    return Task(key, merge_and_deserialize, value.header, [bytearray(each) for each in value.frames])
