@@ -22,11 +22,12 @@ import filelock
 from cloudless.api import rpc
 from cloudless.api.call import Call
 from cloudless.api.v1 import secret_pb2
-from cloudless.batch import runs, state, submission
+from cloudless.batch import runs, state
 from cloudless.batch.remote import Remote
 from cloudless.client import Client
 from cloudless.contexts import Context
 from cloudless.errors import CloudlessError, Conflict, NotFound
+from cloudless.workflow.artifacts import SHARED_GROUP
 
 _PATIENCE_S: Final = 600.0  # of the guard, while no coordinator answers
 _RETRY_S: Final = 2.0
@@ -89,7 +90,7 @@ def delete(remote: Remote) -> None:
         runs.cancel(remote)
         for page in runs.existing(remote):
             runs.delete(remote, page)
-        runs.delete_workflow(remote, [submission.SHARED_GROUP])
+        runs.delete_workflow(remote, [SHARED_GROUP])
     with contextlib.suppress(NotFound):
         remote.call(rpc.DeleteSecret, secret_pb2.DeleteSecretRequest(namespace=remote.namespace, name=remote.workflow))
     for suffix in (".open", ".lock"):

@@ -2,20 +2,29 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
-from collections.abc import Callable
+import functools
+import os
+from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import secret_pb2
 from cloudless.batch import definition, packages, paths, submission, targets, trees
+from cloudless.batch.contents import Catalogue, Content, Extent
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
+from cloudless.batch.supply import Supply
 from cloudless.client import Client
 from cloudless.core.replacing import replace
 from cloudless.dask import worker
 from cloudless.dask.project import Project
 from cloudless.errors import FailedPrecondition
+from cloudless.workflow.artifacts import SHARED_GROUP
+
+_PACKED_BYTES_MAX: Final = 128 * 2**10
 
 
 def platforms_of(client: Client, options: MapOptions) -> list[targets.Target]:
@@ -51,13 +60,18 @@ def define(
     each = replace(each, home="" if options.image else f"/{paths.view_path(Path.home())}")
     for text in project.warnings:
         note(f"warning: {text}")
-    submission.Submitter(
-        remote,
-        each,
-        lambda: trees.compressed(project.tree.archive()),
-        wanted,
-        options,
-        bucket="",
-        activity=lambda _: None,
-        note=note,
-    ).define()
+    with contextlib.closing(Supply(remote, Catalogue(), on_demand=False, listens=False)) as supply:
+        files = functools.partial(_archive, project.tree, supply)
+        submission.Submitter(
+            remote, each, files, wanted, options, bucket="", activity=lambda _: None, note=note, supply=supply
+        ).define()
+
+
+def _archive(tree: trees.Tree, supply: Supply) -> Iterable[bytes]:
+    """A large file goes by its digest, so a node that has a model does not fetch it again."""
+    supplied = {
+        path: supply.add(SHARED_GROUP, Content((Extent(path, 0, size),), trees.digest_of(path)))
+        for path in tree.files.values()
+        if (size := os.path.getsize(path)) > _PACKED_BYTES_MAX
+    }
+    return trees.compressed(tree.archive(supplied=supplied))

@@ -115,7 +115,8 @@ class Pool:
             self._ready_s = time.monotonic() + _STRAGGLERS_S
             return self.limit == 0
         coming = [each for each in self._workers.values() if name_of(each.port) not in self.arrived]
-        has_idle_node = any(not each.items and each.reason in ("", "Starting") for each in survey.nodes)
+        willing = (each for each in survey.nodes if each.reason in ("", "Starting") or each.message == batches.FETCHING)
+        has_idle_node = any(not each.items for each in willing)
         return time.monotonic() >= self._ready_s or not any(each.is_placed or has_idle_node for each in coming)
 
     def _end_finished(self) -> None:

@@ -166,7 +166,7 @@ def stored(pool, kind):
 
 def test_dask_and_joblib_work_on_every_kind_of_node_and_each_worker_loads_a_model_once(pool, program):
     Path("helper.py").write_text("from cloudless.dask import Cluster\ndef twice(number): return 2 * number\n")
-    Path("model.txt").write_text("7")
+    Path("model.txt").write_text("7".ljust(200_000))  # large enough to go by its digest
     Path("unnamed.txt").write_text("private")
     process = program(FEATURES, stderr=subprocess.PIPE)
     assert told(process) == [["laptop", "laptop", "phone", "phone", "server", "server"]]
