@@ -2,9 +2,10 @@
 
 Both versions run at once, on the same Python and libraries, and one is idle while the other is measured. Values are
 medians of the turns. The ratio is this tree's value to the release's, followed by its range over the pairs of turns.
-CPU times are those of all servers together. `replacement` and `idle` need root.
+CPU times are those of all servers together. `replacement`, `idle`, `ingress` and `idle_writes` need root, and
+`ingress` needs wrk.
 
-    make bench ONLY=release [ARGS="ROW... --turns N"]
+    make bench ONLY=release [ARGS="ROW... --turns N --size N --commit COMMIT"]
 """
 
 from __future__ import annotations
@@ -19,18 +20,17 @@ import time
 import traceback
 from collections.abc import Sequence
 from contextlib import ExitStack, chdir
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from release_rows import ROWS, Figures, Row, Side
+from release_rows import LONG_ROWS, ROWS, Figures, Row, Side
 
 from cloudless.dev.bench import RESULTS
-from cloudless.testing.last_release import LAST
+from cloudless.testing.last_release import LAST, Release
 
 HERE = Path(__file__).resolve().parent
 TOLERANCE = 0.05
 START_TIMEOUT_S = 400
-TURN_TIMEOUT_S = 180
 
 
 @dataclass(frozen=True)
@@ -52,14 +52,14 @@ class Comparison:
         )
 
 
-def compare(row: Row, turns: int, released: Path) -> list[Comparison]:
+def compare(row: Row, release: Release, released: Path) -> list[Comparison]:
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))  # /tmp may be in memory
         stack.enter_context(chdir(scratch))
-        LAST.extract(scratch, "test/bench")
+        release.extract(scratch, "test/bench")
         sides = (
-            Side(0, released, scratch / "test/bench", scratch / "old"),
-            Side(1, Path(sys.executable).parent, HERE, scratch / "new"),
+            Side(0, released, scratch / "test/bench", scratch / "old", row.size),
+            Side(1, Path(sys.executable).parent, HERE, scratch / "new", row.size),
         )
         for side in sides:
             side.directory.mkdir()
@@ -68,8 +68,8 @@ def compare(row: Row, turns: int, released: Path) -> list[Comparison]:
             measures = [stack.enter_context(row.start(side)) for side in sides]
             time.sleep(row.settle_s)
             pairs: list[list[Figures]] = []
-            for _ in range(row.warm_up_turns + turns):
-                signal.alarm(TURN_TIMEOUT_S)
+            for _ in range(row.warm_up_turns + row.turns):
+                signal.alarm(row.turn_timeout_s)
                 pairs.append([measure() for measure in measures])
         finally:
             signal.alarm(0)
@@ -79,29 +79,35 @@ def compare(row: Row, turns: int, released: Path) -> list[Comparison]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"default: {' '.join(ROWS)}")
+    parser.add_argument(
+        "rows", nargs="*", metavar="ROW", help=f"default: {' '.join(ROWS)}; also: {' '.join(LONG_ROWS)}"
+    )
     parser.add_argument(
         "--turns", type=int, default=0, help="for each row but replacement, which has one for each node"
     )
-    options = parser.parse_args()
-    if unknown := set(options.rows) - set(ROWS):
-        parser.error(f"no row named {min(unknown)}; there are: {' '.join(ROWS)}")
+    parser.add_argument("--size", type=int, default=0, help="the nodes, items, agents or seconds of a row")
+    parser.add_argument("--commit", default=LAST.commit, help="instead of the last release")
+    options, rows = parser.parse_args(), ROWS | LONG_ROWS
+    if unknown := set(options.rows) - set(rows):
+        parser.error(f"no row named {min(unknown)}; there are: {' '.join(rows)}")
     signal.signal(signal.SIGALRM, lambda *_: sys.exit("the row timed out"))
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # the fabrics must be removed
-    released, results, failed = LAST.compiled_programs(), {}, []
+    release = Release(options.commit, version=options.commit)
+    released, results, failed = release.compiled_programs(), {}, []
     RESULTS.mkdir(parents=True, exist_ok=True)
-    print(f"{'':<38}{LAST.commit:>10}{'this tree':>11}{'ratio':>12}  by turn", flush=True)
+    print(f"{'':<38}{release.commit:>10}{'this tree':>11}{'ratio':>12}  by turn", flush=True)
     for name in options.rows or ROWS:
         began, turns = time.monotonic(), 0 if name == "replacement" else options.turns
+        row = replace(rows[name], turns=turns or rows[name].turns, size=options.size or rows[name].size)
         try:
-            figures = compare(ROWS[name], turns or ROWS[name].turns, released)
+            figures = compare(row, release, released)
             print(*figures, sep="\n", flush=True)
         except (Exception, SystemExit):  # the other rows still run
             traceback.print_exc()
             failed.append(name)
             continue
         results[name] = {"seconds": round(time.monotonic() - began), "figures": [asdict(each) for each in figures]}
-        (RESULTS / "release.json").write_text(json.dumps({"release": LAST.commit, "rows": results}, indent=2))
+        (RESULTS / "release.json").write_text(json.dumps({"release": release.commit, "rows": results}, indent=2))
     if failed:
         sys.exit(f"these rows failed: {' '.join(failed)}")
 

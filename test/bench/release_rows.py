@@ -8,11 +8,13 @@ from __future__ import annotations
 import itertools
 import json
 import os
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import bench_failover
@@ -36,21 +38,7 @@ SUBNET_PREFIX = "10.228"
 WRITES_S = 2.0
 IDLE_S = 10.0
 REPLACEMENT_NODES = 3
-# It uses the coordinator's internals, so each version runs its own `bench_placement`.
-_PLACEMENT = """
-import json, logging, pathlib, sys, tempfile, time, structlog, uvloop, bench_placement as bench
-structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
-state, usage, _ = bench.fabric(5_000, 50)
-placed, moments = bench.placed, []
-async def timed(*arguments):
-    await placed(*arguments)
-    moments.append(time.process_time())
-bench.placed = timed
-for _ in sys.stdin:
-    found = uvloop.run(bench.measure(pathlib.Path(tempfile.mkdtemp(dir=sys.argv[1])), state, usage, bench.RUNS))
-    cpu_ms = 1000 * (moments[-1] - moments[-bench.RUNS]) / (bench.RUNS - 1)
-    print(json.dumps([found["decision"]["p50_ms"], cpu_ms]), flush=True)
-"""
+TURNS = Path(__file__).resolve().with_name("release_turns.py")
 
 
 @dataclass(frozen=True)
@@ -61,6 +49,7 @@ class Side:
     programs: Path
     benchmarks: Path
     directory: Path
+    size: int
 
     @property
     def python(self) -> str:
@@ -132,15 +121,22 @@ def replacement(side: Side) -> Iterator[Turn]:
 
 
 @contextmanager
-def placement(side: Side) -> Iterator[Turn]:
+def in_own_python(name: str, side: Side) -> Iterator[Turn]:
+    """Runs the row of this name in `release_turns`, with the version's own benchmarks."""
+
     def turn() -> Figures:
         print(file=process.stdin, flush=True)
-        median_ms, cpu_ms = json.loads(process.stdout.readline())
-        return {("placement on 5,000 nodes", "ms"): median_ms, ("  CPU per placement and write", "ms"): cpu_ms}
+        return {(what, unit): value for (what, unit), value in json.loads(process.stdout.readline())}
 
-    argv, pipe = [side.python, "-c", _PLACEMENT, side.directory], subprocess.PIPE
-    with subprocess.Popen(argv, cwd=side.benchmarks, stdin=pipe, stdout=pipe, text=True) as process:
-        yield turn
+    argv = [side.python, "-P", TURNS, name, side.directory, str(side.number), str(side.size)]
+    environment, pipe = {**os.environ, "PYTHONPATH": str(side.benchmarks)}, subprocess.PIPE
+    with subprocess.Popen(argv, env=environment, stdin=pipe, stdout=pipe, text=True) as process:
+        try:
+            turn()  # the first answer says that it is ready
+            yield turn
+        except BaseException:
+            process.send_signal(signal.SIGINT)  # it may be in a turn that never ends
+            raise
 
 
 @contextmanager
@@ -233,14 +229,25 @@ class Row:
     turns: int
     warm_up_turns: int = 1
     settle_s: float = 0
+    size: int = 0  # nodes, items, agents or seconds; 0 if the row has no size
+    turn_timeout_s: int = 180
 
 
 ROWS = {
     "failover": Row(failover, 11, warm_up_turns=0),
     "replacement": Row(replacement, REPLACEMENT_NODES, warm_up_turns=0, settle_s=bench_replacement.STABLE_S),
-    "placement": Row(placement, 5),
+    "placement": Row(partial(in_own_python, "placement"), 5, size=5_000),
     "storage": Row(storage, 5),
     "workflows": Row(workflows, 5),
     "grpc_writes": Row(grpc_writes, 11),
     "idle": Row(idle, 2, warm_up_turns=0, settle_s=15),  # an agent returns its start-up memory after 10 s
+}
+# These take minutes each, so they run only when they are named.
+LONG_ROWS = {
+    "traces": Row(partial(in_own_python, "traces"), 9),
+    "fan_out": Row(partial(in_own_python, "fan_out"), 3, warm_up_turns=0, size=10_000, turn_timeout_s=600),
+    "ingress": Row(partial(in_own_python, "ingress"), 5, warm_up_turns=0),
+    "join": Row(partial(in_own_python, "join"), 1, warm_up_turns=0, size=10_000, turn_timeout_s=1500),
+    "reconnect": Row(partial(in_own_python, "reconnect"), 1, warm_up_turns=0, size=5_000, turn_timeout_s=1500),
+    "idle_writes": Row(partial(in_own_python, "idle_writes"), 1, settle_s=60, size=660, turn_timeout_s=4000),
 }
