@@ -20,7 +20,7 @@ from types import TracebackType
 from typing import Final
 
 from opentelemetry import trace
-from opentelemetry.context import Context, attach, detach
+from opentelemetry.context import Context, attach, detach, get_current
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from cloudless.errors import CloudlessError
@@ -106,6 +106,8 @@ def span(
         context = _parent_context(parent)
         if context is None:
             return _Attached(_UNTRACED)
+    elif get_current() is _UNTRACED:  # most calls under load; finding the current span costs several times as much
+        return _NO_SPAN
     elif not (around := trace.get_current_span().get_span_context()).trace_flags.sampled:
         if around.is_valid:
             return _NO_SPAN
@@ -132,7 +134,7 @@ def apart() -> AbstractContextManager[object]:
 
 def traceparent(of: trace.Span | None = None) -> str:
     """The W3C traceparent of a span (by default the current one); empty if it is not sampled."""
-    if not _on:
+    if not _on or (of is None and get_current() is _UNTRACED):
         return ""
     context = (of or trace.get_current_span()).get_span_context()
     if not context.trace_flags.sampled:
@@ -143,7 +145,7 @@ def traceparent(of: trace.Span | None = None) -> str:
 def exemplar(of: trace.Span | None = None) -> dict[str, str] | None:
     """A histogram exemplar that links to the trace of a span (by default the current one); None if it is not
     sampled."""
-    if not _on:
+    if not _on or of is trace.INVALID_SPAN:
         return None
     context = (of or trace.get_current_span()).get_span_context()
     return {"trace_id": f"{context.trace_id:032x}"} if context.trace_flags.sampled else None

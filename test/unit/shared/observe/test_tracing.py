@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Iterator
+from unittest import mock
 
 import pytest
 from opentelemetry.sdk.trace import TracerProvider
@@ -227,3 +228,17 @@ def test_changed_traceparent_is_not_a_replica_change() -> None:
     book.put("web-1", ReplicaStatus())
     assert book.version == version
     assert [observation.traceparent for observation in book.everything()] == [ABOVE]
+
+
+def test_work_within_an_unsampled_call_never_looks_up_the_current_span(
+    spans: Spans, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tracing.switch(tracing.Sampler(ratio=0))
+    with tracing.span(spans.tracer, "call") as call:
+        lookups = mock.Mock(wraps=tracing.trace.get_current_span)
+        monkeypatch.setattr(tracing.trace, "get_current_span", lookups)
+        with tracing.span(spans.tracer, "write"):
+            assert (tracing.traceparent(), tracing.exemplar(call), lookups.call_count) == ("", None, 0)
+        with tracing.span(spans.tracer, "caused elsewhere", parent=ABOVE):
+            assert TRACE in tracing.traceparent()
+    assert spans.names() == ["caused elsewhere"]
