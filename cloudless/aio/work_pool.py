@@ -138,7 +138,7 @@ async def run(share: str, function: Callable[..., T], *args: Any, size_bytes: in
 async def compute(share: str, function: Callable[..., T], *args: Any, size_bytes: int = 0) -> T:
     """As `run`, for a pure function that reports its cost to `allowance.spend`. A cheap call runs inline."""
     try:
-        return Allowance().call(partial(function, *args))
+        return Allowance().call(partial(function, *args) if args else function)
     except Exceeded:
         pass
     return await run(share, function, *args, size_bytes=size_bytes)

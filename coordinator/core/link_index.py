@@ -36,7 +36,7 @@ class LinkIndex(NamedTuple):
         """A workload also has the links of its earlier versions, because one of them may still run."""
         key = "Workload", record.metadata.namespace, record.metadata.name
         links = links_of("Workload", record.metadata, record.spec)
-        if links == _PLAIN == self.links.get(key):  # the most frequent write
+        if links == _PLAIN == self.links.get(key):  # no version has other links, so the history need not be read
             return self
         return self.updated(key, links.union(*(used_by(key[2], earlier.spec) for earlier in record.history[:-1])))
 

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 from typing import Any, Final, TypeAlias, TypeVar
 
+from cloudless.changes.owners import is_owned
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.dedup_cache import DedupCache
 from cloudless.coordinator.core.link_index import INDEXED, LinkIndex
@@ -242,7 +243,11 @@ class State:
         before = self.workloads.get(key)
         workloads, touched = self.workloads.set(key, record), Touched(key, self.touched_workloads)
         if before is not None and before.spec is record.spec:  # the other indexes depend only on the spec
-            is_same = before.metadata is record.metadata and before.history is record.history
+            # Only the labels of an owned workload are links.
+            has_same_labels = before.metadata is record.metadata or not (
+                is_owned(before.metadata) or is_owned(record.metadata)
+            )
+            is_same = has_same_labels and before.history is record.history
             links = self.links if is_same else self.links.with_workload(record)
             return replace(self, workloads=workloads, touched_workloads=touched, links=links)
         return replace(

@@ -115,11 +115,11 @@ class Backend:
         """Proposes a command for the current caller under the call's request id, and returns once it is durable and
         applied. Raises the planner's refusal, the error of a refused command, or that of a retry whose first result may
         have been evicted."""
-        call = current()
+        call, state = current(), self.store.snapshot.state
         actor, request_id = call.caller.actor, write_id(call, suffix)
-        if self.staged is None and request_id not in self.store.snapshot.state.results:
+        if self.staged is None and state.results.get(request_id) is None:
             review(call, self.store, command)
-            if (key := audiences.concerned_by(command, self.state)) is not None:
+            if (key := audiences.concerned_by(command, state)) is not None:
                 return self._write_remembering(command, key, request_id)
         return self.store.propose(command, actor=actor, request_id=request_id, sent_s=call.sent_s)
 
@@ -172,7 +172,7 @@ class Backend:
 
     def remembers(self, suffix: str = "") -> bool:
         """Whether the current call is a retry whose write already has a cached result."""
-        return write_id(current(), suffix) in self.state.results
+        return self.store.snapshot.state.results.get(write_id(current(), suffix)) is not None
 
 
 class BaseHandlers:

@@ -25,6 +25,7 @@ SCHEMA: Final = 19
 _KINDS: Final = {
     verb + kind: kind for verb in ("Put", "Delete") for kind in ("Ingress", "Service", "Workload", "Volume", "Bucket")
 }
+_ANY_GUARD: Final = (GUARDED, "")
 _RECORDS_MAX: Final = 50_000  # every coordinator holds all in memory
 _BYPASSES_MAX: Final = 64  # of a guard; the user is asked again about one that is left out
 _ENDED_MAX: Final = 200  # paths of one host that have no route
@@ -44,8 +45,9 @@ def concerned_by(command: Any, state: State) -> Key | None:
     if (kind := _KINDS.get(type(command).__name__)) is None:
         return None
     named = getattr(command, "metadata", command)
-    is_guarded = any(state.links.find(of, named.namespace, (GUARDED, "")) for of in (AUDIENCE, "Ingress"))
-    is_guard = kind == "Ingress" and named is not command and (GUARDED, "") in links_of(kind, named, command.spec)
+    find = state.links.find
+    is_guarded = find(AUDIENCE, named.namespace, _ANY_GUARD) or find("Ingress", named.namespace, _ANY_GUARD)
+    is_guard = kind == "Ingress" and named is not command and _ANY_GUARD in links_of(kind, named, command.spec)
     return (kind, named.namespace, named.name) if is_guarded or is_guard else None
 
 

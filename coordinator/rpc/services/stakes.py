@@ -41,7 +41,7 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
     log will refuse the command anyway. Raises ResourceExhausted (ForecastTooLarge)."""
     snapshot = backend.store.snapshot
     state, away = snapshot.state, (command.node_id,) if isinstance(command, commands.RemoveNode) else ()
-    exposed = [replica for replica in _exposed(state, command) if at_stake.has_started(replica)]
+    exposed = list(filter(at_stake.has_started, _exposed(state, command)))
     if not exposed and not away:
         return []
     reports = await node_reports(backend, state, exposed)

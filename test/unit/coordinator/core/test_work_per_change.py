@@ -1,9 +1,12 @@
 """The work that a change causes does not grow with the fabric. Work is counted in Python calls, never in time."""
 
+from unittest import mock
+
 import pytest
 
 from cloudless.coordinator.access.core.quotas.usage import namespace_use
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.core import link_index
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.fsm import machine
 from cloudless.coordinator.fsm.log_entry import Entry, encode
@@ -18,6 +21,7 @@ from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import Node, NodeReliability, NodeState, NodeUsage
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, SpreadConstraint
+from cloudless.core.syntax.labels import APP
 from cloudless.resources.quota.model import OF_REPLICAS
 from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, START_MS, device, service
 from cloudless.testing.work import calls
@@ -153,3 +157,21 @@ def test_cached_reliability_matches_a_fresh_score_over_time():
         now_ms = START_MS + later_ms
         expected = [score.reliability(node, now_ms=now_ms) for node in table.nodes]
         assert columns.reliability(table, now_ms=now_ms).tolist() == expected
+
+
+def test_a_change_of_labels_reads_the_links_only_of_an_owned_workload(monkeypatch):
+    coordinator, spec = Coordinator(1), service(replicas=0)
+    coordinator.apply(c.PutWorkload(Metadata("web", NAMESPACE), spec))
+    reads = mock.Mock(wraps=link_index.links_of)
+    monkeypatch.setattr(link_index, "links_of", reads)
+    for labels, expected in (
+        ({"a": "1"}, 0),
+        ({APP: "shop"}, 1),
+        ({APP: "shop", "a": "2"}, 1),
+        ({}, 1),
+        ({"a": "3"}, 0),
+    ):
+        reads.reset_mock()
+        coordinator.apply(c.PutWorkload(Metadata("web", NAMESPACE, labels=labels), spec))
+        assert reads.call_count == expected, labels
+        coordinator.state.validate()  # compares the index with one that is built from scratch
