@@ -62,8 +62,10 @@ def _routes(ingress: Resource, find: Find, configs: Callable[[], Iterable[Any]])
         from cloudless.exposure.proxies import effective
 
         served = effective(ingress.metadata, served, configs()).spec
+    without_conditions = of_ingress(served)
     for route in routes_of(ingress.spec):
-        audience, target = of_ingress(served, route.when), route.service and f"service/{route.service}"
+        audience = of_ingress(served, route.when) if route.when else without_conditions
+        target = route.service and f"service/{route.service}"
         if route.bucket is not None:
             target = f"bucket/{route.bucket.name}"
             bucket = find(("Bucket", ingress.metadata.namespace, route.bucket.name))

@@ -1,8 +1,10 @@
 """The planner runs on the coordinator's event loop, so its work must not grow faster than the change."""
 
+from unittest import mock
+
 import pytest
 
-from cloudless.changes import planner
+from cloudless.changes import planner, ways
 from cloudless.changes.change import Change, Indexed, Intent, Resource
 from cloudless.core.spec import Metadata
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
@@ -48,6 +50,12 @@ CHANGES = {
 def test_the_work_follows_the_number_of_routes(change):
     plan(*change(2))  # loads the modules
     assert calls(plan, *change(200)) <= 5 * calls(plan, *change(50))
+
+
+def test_routes_without_conditions_share_one_audience(monkeypatch):
+    monkeypatch.setattr(ways, "of_ingress", audiences := mock.Mock(wraps=ways.of_ingress))
+    assert len(plan(*CHANGES["other hosts"](50))) == 50
+    assert audiences.call_count == 2  # before and after
 
 
 @pytest.mark.parametrize("others", [together, apart])
