@@ -64,6 +64,10 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
 
 async def refuse_erasure(backend: Backend, command: Any) -> None:
     """Raises FailedPrecondition (DataAtStake) if the command would erase protected data."""
+    if type(command) is commands.PutWorkload:  # the most frequent write; without replicas, it terminates none
+        key = command.metadata.namespace, command.metadata.name
+        if key not in backend.state.replicas_by_workload:
+            return
     if (stakes := await stakes_of(backend, command)) and (refusal := at_stake.refusal(stakes)) is not None:
         raise refusal
 
