@@ -173,6 +173,7 @@ class AgentSession:
         self._access = access.attach(peer) if access is not None and hello.access else None
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._told_roles: tuple[bool, bool, bool] | None = None
+        self._roles_due = False  # its roles may have changed since they were last compared
         self.interval_ms = self._asked_ms_max = self._wanted_interval_ms()  # the first heartbeat may be read late
 
     def assignments_changed(self) -> None:
@@ -186,6 +187,7 @@ class AgentSession:
         return self._asked_ms > self._config.heartbeat_interval_ms
 
     def roles_changed(self) -> None:
+        self._roles_due = True
         self._write_due.set()
 
     def coordinators_changed(self) -> None:
@@ -394,6 +396,7 @@ class AgentSession:
             await self._write_due.wait()
             self._write_due.clear()
             if self._assignments_due and self._current.is_set():
+                self._roles_due = True
                 await self._send_assignments()
                 if self._dismissal is not None:
                     await self._send_role_tables()
@@ -403,7 +406,9 @@ class AgentSession:
                     # Request the shorter interval now, or a short lease could expire before the next heartbeat. This
                     # acknowledges no heartbeat, so it renews no lease.
                     await self._send(heartbeat_ack=self._acknowledgement(0))
-            if self._heartbeat_ack is None and self.is_slow and self._told_roles not in (None, self._roles()):
+            # In a large fabric every node is slow, and most wake-ups are for the map or the catalog.
+            check_roles, self._roles_due = self._roles_due and self.is_slow, False
+            if check_roles and self._heartbeat_ack is None and self._told_roles not in (None, self._roles()):
                 await self._send(heartbeat_ack=self._acknowledgement(0))  # the first bucket must not wait for holders
             if self._catalogue is not None and self._catalogue_due and self._current.is_set():
                 self._catalogue_due = False

@@ -7,6 +7,7 @@ import dataclasses
 import random
 from collections import Counter
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -220,6 +221,23 @@ def test_a_portable_device_that_runs_nothing_beats_rarely_and_still_learns_its_r
         await fabric.store.propose(put_bucket("first"), actor="user/admin")
         await asyncio.sleep(1.1)
         assert (device.stores, fabric.false_alarms()) == (True, [])
+
+    play(story)
+
+
+def test_a_slow_node_has_its_roles_computed_only_when_they_may_have_changed(monkeypatch):
+    async def story(fabric):
+        device = fabric.add()
+        device.info = DeviceInfo(arch="amd64", device_class=DeviceClass.LAPTOP)
+        await asyncio.sleep(20.5)
+        while not await device.heartbeats_in(0.1):
+            pass
+        (session,) = (each for hub in fabric.hubs.values() for each in hub._sessions.values())
+        monkeypatch.setattr(session, "_roles", roles := mock.Mock(wraps=session._roles))
+        for wake, expected in ((session.coordinators_changed, 0), (session.roles_changed, 1)):
+            wake()
+            await asyncio.sleep(0.1)
+            assert (session.is_slow, roles.call_count) == (True, expected)
 
     play(story)
 
