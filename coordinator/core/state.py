@@ -54,6 +54,7 @@ _INDEXES: Final = (
     "reserved",
     "first_token_end_ms",
     "subnets",
+    "host_networks",
     "links",
 )
 
@@ -136,6 +137,7 @@ class State:
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
     first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens; a token's expiry never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
+    host_networks: Map[str, tuple[str, ...]]  # `NodeNetwork.host_networks` by node; most nodes have no entry
     links: LinkIndex
     # Not a derived index. The last log entry that changed the on-disk tables (`disk_table`), or 0.
     rows_index: int = 0
@@ -169,6 +171,7 @@ class State:
             reserved=Map(),
             first_token_end_ms=NEVER_MS,
             subnets=Map(),
+            host_networks=Map(),
             links=LinkIndex.empty(),
         )
 
@@ -226,17 +229,20 @@ class State:
 
     def with_node(self, node: Node) -> State:
         before = self.nodes.get(node.id)
-        subnets = self.subnets
+        subnets, of_hosts = self.subnets, self.host_networks
         if (before.network if before else None) != node.network:
             subnets = _with_subnets(_without_subnets(subnets, before), node)
+            of_hosts = _with_host_networks(of_hosts, node.id, node.network.host_networks if node.network else ())
         touched = Touched(node.id, self.touched_nodes)
-        return replace(self, nodes=self.nodes.set(node.id, node), subnets=subnets, touched_nodes=touched)
+        nodes = self.nodes.set(node.id, node)
+        return replace(self, nodes=nodes, subnets=subnets, host_networks=of_hosts, touched_nodes=touched)
 
     def without_node(self, node_id: str) -> State:
         """Drops a node that has no replicas any more."""
         subnets = _without_subnets(self.subnets, self.nodes.get(node_id))
         touched = Touched(node_id, self.touched_nodes)
-        return replace(self, nodes=self.nodes.delete(node_id), subnets=subnets, touched_nodes=touched)
+        nodes, of_hosts = self.nodes.delete(node_id), _with_host_networks(self.host_networks, node_id, ())
+        return replace(self, nodes=nodes, subnets=subnets, host_networks=of_hosts, touched_nodes=touched)
 
     def with_workload(self, record: WorkloadRecord) -> State:
         key = (record.metadata.namespace, record.metadata.name)
@@ -436,6 +442,14 @@ def spec_of_generation(record: WorkloadRecord, generation: int) -> WorkloadSpec 
     if generation == record.generation:
         return record.spec
     return next((revision.spec for revision in record.history if revision.generation == generation), None)
+
+
+def _with_host_networks(
+    index: Map[str, tuple[str, ...]], node_id: str, networks: tuple[str, ...]
+) -> Map[str, tuple[str, ...]]:
+    if networks:
+        return index.set(node_id, networks)
+    return index.delete(node_id) if node_id in index else index
 
 
 def _with_subnets(subnets: Map[int, str], node: Node) -> Map[int, str]:

@@ -54,10 +54,13 @@ class StateBuilder:
         self._reserved: dict[str, ResourceAmounts] = {}
         self._first_token_end_ms = NEVER_MS
         self._subnets: dict[int, str] = {}
+        self._host_networks: dict[str, tuple[str, ...]] = {}
         self._links = LinkIndex.empty()
 
     def add_node(self, node: Node) -> None:
         self._nodes[node.id] = node
+        if node.network is not None and node.network.host_networks:
+            self._host_networks[node.id] = node.network.host_networks
         for subnet in node.network.subnets if node.network else ():
             self._subnets.update(dict.fromkeys(blocks(subnet), node.id))
 
@@ -129,6 +132,7 @@ class StateBuilder:
             reserved=Map(self._reserved),
             first_token_end_ms=self._first_token_end_ms,
             subnets=Map(self._subnets),
+            host_networks=Map(self._host_networks),
             links=self._links,
             touched_nodes=Touched("", None),  # the start of the chain of changes for later states
             touched_workloads=Touched(("", ""), None),

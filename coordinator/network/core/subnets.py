@@ -125,8 +125,8 @@ def placed(state: State, node: Node, command: ReportNetwork) -> NodeNetwork:
 
 def _free(state: State, command: ReportNetwork) -> str:
     """Avoids the networks of all hosts if it can, because a node does not route a subnet that overlaps its own."""
-    others = (node.network for node in state.nodes.values() if node.network and node.id != command.node_id)
-    every = (*command.host_networks, *(each for network in others for each in network.host_networks))
+    others = (networks for node_id, networks in state.host_networks.items() if node_id != command.node_id)
+    every = (*command.host_networks, *(each for networks in others for each in networks))
     return subnets.first_free(command.replicas, state.subnets, every) or subnets.first_free(
         command.replicas, state.subnets, command.host_networks
     )

@@ -159,6 +159,19 @@ def test_cached_reliability_matches_a_fresh_score_over_time():
         assert columns.reliability(table, now_ms=now_ms).tolist() == expected
 
 
+def test_a_subnet_takes_as_much_work_in_a_larger_fabric():
+    def work(nodes):
+        coordinator = Coordinator(nodes)
+        *others, last = (c.ReportNetwork(f"n{n:04}", "10.128.0.0/10") for n in range(nodes))
+        for report in others:
+            coordinator.apply(report)
+        count = calls(coordinator.apply, last)
+        assert len(coordinator.state.nodes[last.node_id].network.subnets) == 1
+        return count
+
+    assert work(500) - work(20) < 100  # a cached subnet saves some 60 calls; a scan would add 480 or more
+
+
 def test_a_change_of_labels_reads_the_links_only_of_an_owned_workload(monkeypatch):
     coordinator, spec = Coordinator(1), service(replicas=0)
     coordinator.apply(c.PutWorkload(Metadata("web", NAMESPACE), spec))
