@@ -9,6 +9,8 @@ child has died would go on. `cat` reads /proc, because `read` takes seconds for 
 Nothing collects what an item writes outside its directory. The loop lists in `strays` what has changed meanwhile in the
 places where the container lets it write. Some shells compare only the seconds of times, so for a name that was not
 `present` at the start, the same time counts as later.
+
+The status is appended, because ext4 writes a file to the disk at once if it was truncated first.
 """
 
 from __future__ import annotations
@@ -93,7 +95,7 @@ while :; do
       status=$?
       end_processes
       list_strays "$@"
-      echo $status >"$item/status"
+      echo $status >>"$item/status"
       echo "$item" >&4
     } 2>/dev/null &
     echo $! >"$item/pid"

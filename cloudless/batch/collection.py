@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import shutil
 import tempfile
@@ -63,6 +64,9 @@ class Collector:
         self._absolute_path = absolute_path
         self._resources = contextlib.ExitStack()
         self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
+        self._unpacked = (
+            results.journal.new_path() if results else merger.new_path() if merger else self._scratch / "in"
+        )
         self._warnings, self._told, self._has_failed_files = 0, set[str](), self._failed.exists()
 
     def close(self) -> None:
@@ -94,14 +98,13 @@ class Collector:
 
     @contextlib.contextmanager
     def _received(self, outcome: Outcome) -> Iterator[Received]:
-        directory = self._results.journal.new_path() if self._results else self._scratch / "result"
-        if self._merger is not None and self._results is None:
-            directory = self._merger.new_path()
+        """All results pass one directory, because removing one takes longer than all else that a short item needs."""
         try:
-            yield receive(self._archive(outcome), directory)
+            yield receive(self._archive(outcome), self._unpacked)
         finally:
-            if outcome.output.artifact:
-                shutil.rmtree(directory, ignore_errors=True)
+            with contextlib.suppress(FileNotFoundError):
+                for name in os.listdir(self._unpacked):
+                    os.unlink(self._unpacked / name)
 
     def _archive(self, outcome: Outcome) -> Iterable[bytes]:
         if not outcome.output.artifact:

@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 from cloudless.workflow import artifacts
 
 _CLOCK_SLACK_NS: Final = 2 * 10**9  # some file systems keep times only to two seconds
-_EQUAL_MAX: Final = 1000  # files with one digest, of which any will do
 
 
 class Extent(NamedTuple):
@@ -74,17 +73,21 @@ class Catalogue:
 
     def __init__(self) -> None:
         self._since_ns = time.time_ns() - _CLOCK_SLACK_NS
-        self._contents: dict[str, tuple[Content, ...]] = {}
+        self._contents: dict[str, list[Content]] = {}  # of equal files, any will do
+        self._inodes: dict[Content, list[int]] = {}
         self._checked: dict[Content, tuple[object, bool]] = {}
         self._checking = threading.Lock()
 
     def add(self, content: Content) -> None:
-        if content not in (known := self._contents.get(content.digest, ())):
-            self._contents[content.digest] = (*known[-_EQUAL_MAX:], content)
+        if content not in self._inodes:
+            self._inodes[content] = []
+            with contextlib.suppress(OSError):
+                self._inodes[content] = [os.stat(each).st_ino for each in content.paths]
+            self._contents.setdefault(content.digest, []).append(content)
 
     def find(self, digest: str) -> Content | None:
         """Returns None if it is unknown, or if its file has changed."""
-        return next(filter(self._is_intact, self._contents.get(digest, ())), None)
+        return next(filter(self._is_intact, reversed(self._contents.get(digest, []))), None)
 
     def part(self, digest: str, number: int) -> bytes | None:
         with contextlib.suppress(OSError):
@@ -99,10 +102,11 @@ class Catalogue:
         return ""
 
     def _is_intact(self, content: Content) -> bool:
-        """Only a file that was touched during the batch is read again."""
+        """Only a file that was touched or replaced during the batch is read again."""
         try:
             stamps = [(max(each.st_ctime_ns, each.st_mtime_ns), each.st_ino) for each in map(os.stat, content.paths)]
-            if all(changed_ns < self._since_ns for changed_ns, _ in stamps):
+            is_same = [inode for _, inode in stamps] == self._inodes[content]
+            if is_same and all(changed_ns < self._since_ns for changed_ns, _ in stamps):
                 return True
             with self._checking:
                 if self._checked.get(content, (None,))[0] != stamps:

@@ -26,6 +26,14 @@ RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result is lost, while 
 SLOTS_PERIOD_S: Final = 5.0
 _RELAYED_BYTES_NOTED: Final = 32 * 2**20
 _LIMITS: Final = "the container of a batch has limits only with --jobs, together with --cpu and --memory"
+_IS_RELAYED: Final = (
+    "note: files pass a coordinator, because some nodes do not reach this machine; "
+    "if they are on its network, let its firewall accept connections to this program"
+)
+_WAS_AWAY: Final = (
+    "note: items could not start while this machine was away, and are sent again; "
+    "after Ctrl-C or with --detach, a batch goes on without it"
+)
 _LOSSES: Final = (artifacts.MISSING, batches.INPUT_MISSING)
 
 
@@ -53,7 +61,7 @@ class Driver:
         self._pages: list[runs.Page] = []
         self._resubmitted: Counter[str] = Counter()
         self._waits_for_room, self._keeps_others, self._polled_s = False, False, time.monotonic()
-        self._has_noted_relay = not options.direct or options.detach
+        self._noted: set[str] = set()
         self._halt = halting.policy_of(options.halt)
         self._slots, self._slots_due_s = 0, 0.0
         self._ended_s: deque[float] = deque()  # with --halt: when each item of the last second ended
@@ -157,12 +165,13 @@ class Driver:
             changed = supply.catalogue.changed([supply.lacks_shared]) or "a file or package for all items"
             what = f"{changed} has changed since the batch began, and no node has it as it was"
             raise FailedPrecondition(what, reason="BatchEnded", remedy="repeat the command; it runs what is missing")
-        if not self._has_noted_relay and traffic.sent_relayed > _RELAYED_BYTES_NOTED:
-            self._has_noted_relay = True
-            self._observer.note(
-                "note: files pass a coordinator, because some nodes do not reach this machine; "
-                "on one network, let its firewall accept connections to cloudlessctl"
-            )
+        if supply.on_demand and self._options.direct and traffic.sent_relayed > _RELAYED_BYTES_NOTED:
+            self._once(_IS_RELAYED)
+
+    def _once(self, note: str) -> None:
+        if note not in self._noted:
+            self._noted.add(note)
+            self._observer.note(note)
 
     def _has_halted(self) -> bool:
         """Applies --halt. The items that have not run stay missing."""
@@ -251,6 +260,8 @@ class Driver:
                 what = f"{paths.shown(path)} changed before a node had it; repeat the command"
                 self._collector.failed(item, runs.Outcome(outcome.key, batches.Output(), outcome.code, what))
             elif outcome.code in _LOSSES and may_repeat and self._resubmitted[outcome.key] < RESUBMISSIONS_MAX:
+                if outcome.message == batches.CLIENT_AWAY:
+                    self._once(_WAS_AWAY)
                 self._resubmitted[outcome.key] += 1
                 self._open[outcome.key] = item
                 self._todo.append(outcome.key)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 from urllib.parse import quote, unquote_to_bytes
@@ -21,6 +22,7 @@ from cloudless.host import portable
 from cloudless.workflow import batches
 
 STATE: Final = ".cloudless-map"
+_SYNCS_AT_ONCE: Final = 8  # a disk serves them with one flush
 
 
 class _Line(Line, omit_defaults=True):
@@ -43,8 +45,10 @@ class Results:
     def __init__(self, root: Path) -> None:
         self.root, self.journal = root, Journal(root / STATE, _Line, about=root)
         self._results = {each.result: each for each in self.journal.lines}
+        self._syncing = ThreadPoolExecutor(_SYNCS_AT_ONCE)
 
     def close(self) -> None:
+        self._syncing.shutdown()
         self.journal.close()
 
     def state(self, name: str, key: str) -> Literal["missing", "done", "incomplete", "outdated", "foreign"]:
@@ -64,11 +68,9 @@ class Results:
     def commit(self, results: Sequence[tuple[str, str, Staged]]) -> None:
         """Takes the name and key of each. It replaces only files that the journal knows, so check `state` first."""
         new = []
+        paths = [os.path.join(staged.directory, each) for _, _, staged in results for each in staged.files]
+        list(self._syncing.map(_sync, (paths[at::_SYNCS_AT_ONCE] for at in range(min(len(paths), _SYNCS_AT_ONCE)))))
         for name, key, staged in results:
-            for path in (staged.directory / each for each in staged.files):
-                if path.stat().st_size:
-                    with path.open("rb" if portable.POSIX else "rb+") as file:
-                        os.fsync(file.fileno())
             line = _Line(result=name, key=key, files=tuple(quote(os.fsencode(each)) for each in staged.files))
             if name in self._results and (self.root / name).is_dir():
                 self._update(line, staged)
@@ -98,6 +100,12 @@ class Results:
             os.rename(staged.directory / each, directory / each)
         self._record([line])
         shutil.rmtree(staged.directory, ignore_errors=True)
+
+
+def _sync(paths: Sequence[str]) -> None:
+    for path in filter(os.path.getsize, paths):
+        with open(path, "rb" if portable.POSIX else "rb+", buffering=0) as file:
+            os.fsync(file.fileno())
 
 
 def _decoded(file: str) -> str:

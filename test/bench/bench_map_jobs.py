@@ -21,6 +21,7 @@ import tempfile
 import time
 from pathlib import Path
 
+import psutil
 from bench_map import CORES, ROUNDS, mapped, pool, ratio
 
 from cloudless.dev.bench import RESULTS, Report, sample
@@ -106,11 +107,9 @@ def moved_bytes(report: Report) -> None:
             subprocess.run([*enter, "tc", "qdisc", "add", "dev", link, *limit], check=True)
         (project := Path(scratch, "project", "in")).mkdir(parents=True)
 
-        def counted(host: str, direction: str) -> int:
-            return int(Path(f"/sys/class/net/{net.line(host)}/statistics/{direction}_bytes").read_text())
-
         def counters() -> tuple[int, int]:
-            return sum(counted(each, "rx") for each in net.names), counted("c1", "rx") + counted("c1", "tx")
+            links = {each: psutil.net_io_counters(pernic=True)[net.line(each)] for each in net.names}
+            return sum(each.bytes_recv for each in links.values()), links["c1"].bytes_recv + links["c1"].bytes_sent
 
         def run(*arguments: str) -> tuple[int, int]:
             """Returns the bytes that all hosts have sent, and those on the coordinator's link."""

@@ -27,7 +27,8 @@ RENEW_S: Final = 2.0  # also how soon it learns that another node has finished a
 POLL_MS: Final = 5000
 AHEAD_S: Final = 0.25  # short items are fetched this far ahead, so that no slot waits for a coordinator
 AHEAD_BYTES: Final = 8 * 2**20  # for each slot: their inputs and results, which another node might move sooner
-GATHER_S: Final = 0.05  # their results are sent together
+GATHER_S: Final = 0.05  # their results are stored together
+REPORT_S: Final = 0.25  # and reported with the next request for items, or after this time
 CHECKPOINT_S: Final = 30.0
 TICK_S: Final = 0.5
 STALL_S: Final = 2.0  # once every slot has had its item for this long, those that were fetched ahead are returned
@@ -371,7 +372,7 @@ class Feeder:
             code=fields.get("code", ""),
             message=fields.get("message", ""),
         )
-        self._report_s = self._report_s if self._results else self._now_s() + GATHER_S
+        self._report_s = self._report_s if self._results else self._now_s() + REPORT_S
         self._results.append(held)
         self._to_exchange.set()
 

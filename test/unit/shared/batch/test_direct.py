@@ -5,6 +5,7 @@ import os
 import random
 import socket
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -104,6 +105,18 @@ def test_a_file_that_changes_is_not_sent_but_an_equal_one_is(tmp_path):
     assert (catalogue.part(content.digest, 0), catalogue.changed([content.digest])) == (b"old", "")
     second.unlink()
     assert (catalogue.part(content.digest, 0), catalogue.changed([content.digest])) == (None, str(first))
+
+
+def test_an_old_file_that_takes_the_place_of_another_is_not_sent(tmp_path):
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    content = content_of(tmp_path / "a/file", b"named")
+    content_of(tmp_path / "b/file", b"other")
+    with mock.patch("time.time_ns", return_value=2**62):
+        (catalogue := Catalogue()).add(content)
+    (tmp_path / "a").rename(tmp_path / "c")
+    (tmp_path / "b").rename(tmp_path / "a")
+    assert catalogue.part(content.digest, 0) is None
 
 
 def test_a_part_that_results_share_is_deleted_with_the_last(tmp_path):
