@@ -9,12 +9,12 @@ import os
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from cloudless.api.call import Call
 from cloudless.batch import definition, hints, own_files, packages, paths, payload, runs, state, submission, trees
 from cloudless.batch.collection import Collector
-from cloudless.batch.contents import Catalogue, Content, Extent
+from cloudless.batch.contents import Catalogue
 from cloudless.batch.driver import Driver
 from cloudless.batch.inbox import Inbox
 from cloudless.batch.inputs import Given, Input, inputs_of
@@ -31,14 +31,9 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.wording import counted, listed
-from cloudless.workflow import artifacts, batches
+from cloudless.workflow import batches
 from cloudless.workflow.batch_files import VIEW_ROOT
 from cloudless.workflow.invocation import Invoker
-
-# Of the files that all items get, the smallest go in one archive, and the others are supplied. The next ones are kept
-# in memory, so that the user may go on editing a script while it runs.
-_PACKED_BYTES_MAX: Final = 128 * 2**10
-_REMEMBERED_BYTES_MAX: Final = 16 * 2**20
 
 
 def run(
@@ -217,18 +212,7 @@ def _archive(sent: payload.Payload, digests: dict[str, str], supply: Supply, obs
         observer.note(f"note: {what}; --include sends what they need")
     if any(VIEW_ROOT in each for each in (*sent.command, *sent.env.values())):
         observer.note("note: absolute paths mean this machine's files; write //PATH for a path on the nodes")
-    supplied, size_bytes = {}, 0
-    for size, path in sorted((os.path.getsize(path), path) for path in digests):
-        if (size_bytes := size_bytes + size) <= _PACKED_BYTES_MAX:
-            continue
-        content = Content((Extent(path, 0, size),), digests[path])
-        if (
-            size_bytes <= _REMEMBERED_BYTES_MAX
-            and (copy := Content.of(Path(path).read_bytes())).digest == content.digest
-        ):
-            content = copy
-        supplied[path] = supply.add(artifacts.SHARED_GROUP, content)
-    return trees.compressed(sent.tree.archive(digests, supplied))
+    return submission.shared_archive(sent.tree, digests, supply)
 
 
 def _note_other_batch(send: Callable[[Call], Any], namespace: str, name: str, observer: Observer) -> None:

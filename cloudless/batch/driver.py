@@ -143,10 +143,12 @@ class Driver:
                 self._poll()
             try:
                 nodes.check(has_worked=bool(summary.succeeded or summary.failed))
-                self._check_supply(is_stuck=nodes.is_stuck)
+                self._supply.check(is_stuck=nodes.is_stuck)
             except FailedPrecondition:
                 self.abandon()
                 raise
+            if self._supply.on_demand and self._options.direct and summary.traffic.sent_relayed > _RELAYED_BYTES_NOTED:
+                self._once(_IS_RELAYED)
             self._observer.activity(
                 summary, nodes.waits_for if not summary.succeeded or "waiting" in nodes.waits_for else ""
             )
@@ -156,17 +158,6 @@ class Driver:
             summary.needs_client = False
             self._clean_up()
         self.hand_over()
-
-    def _check_supply(self, *, is_stuck: bool) -> None:
-        """Raises FailedPrecondition if no node can get the files for all items, and the error of a failed relay."""
-        supply, traffic = self._supply, self._remote.traffic
-        supply.check()
-        if is_stuck and supply.lacks_shared:
-            changed = supply.catalogue.changed([supply.lacks_shared]) or "a file or package for all items"
-            what = f"{changed} has changed since the batch began, and no node has it as it was"
-            raise FailedPrecondition(what, reason="BatchEnded", remedy="repeat the command; it runs what is missing")
-        if supply.on_demand and self._options.direct and traffic.sent_relayed > _RELAYED_BYTES_NOTED:
-            self._once(_IS_RELAYED)
 
     def _once(self, note: str) -> None:
         if note not in self._noted:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import secrets
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.batch import definition, packages, runs
-from cloudless.batch.contents import Catalogue
+from cloudless.batch import definition, packages, runs, trees
+from cloudless.batch.contents import Content, Extent
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
 from cloudless.batch.supply import Supply
@@ -18,10 +21,30 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDeni
 from cloudless.workflow import batch_names
 from cloudless.workflow.artifacts import SHARED_GROUP
 
+# Of the files that all items get, the smallest go in one archive, and the others are supplied. The next ones are kept
+# in memory, so that the user may go on editing a script while it runs.
+_PACKED_BYTES_MAX: Final = 128 * 2**10
+_REMEMBERED_BYTES_MAX: Final = 16 * 2**20
+
+
+def shared_archive(tree: trees.Tree, digests: Mapping[str, str], supply: Supply) -> Iterable[bytes]:
+    """Returns the archive of the files that all items get, and adds the larger ones to the supply."""
+    supplied, size_bytes = {}, 0
+    for size, path in sorted((os.path.getsize(path), path) for path in digests):
+        if (size_bytes := size_bytes + size) <= _PACKED_BYTES_MAX:
+            continue
+        content = Content((Extent(path, 0, size),), digests[path])
+        if (
+            size_bytes <= _REMEMBERED_BYTES_MAX
+            and (copy := Content.of(Path(path).read_bytes())).digest == content.digest
+        ):
+            content = copy
+        supplied[path] = supply.add(SHARED_GROUP, content)
+    return trees.compressed(tree.archive(digests, supplied))
+
 
 class Submitter:
-    """`files` makes the archive of the files that all items see. `activity` and `note` are as in `Observer`.
-    Without `supply`, the coordinators get everything at once."""
+    """`files` makes the archive of the files that all items see. `activity` and `note` are as in `Observer`."""
 
     def __init__(
         self,
@@ -34,12 +57,12 @@ class Submitter:
         bucket: str,
         activity: Callable[[str], None],
         note: Callable[[str], None],
-        supply: Supply | None = None,
+        supply: Supply,
     ) -> None:
         self._remote, self._each, self._files = remote, each, files
         self._requirements, self._options = requirements, options
         self._bucket, self._activity, self._note = bucket, activity, note
-        self._supply = supply or Supply(remote, Catalogue(), on_demand=False, listens=False)
+        self._supply = supply
         self._prepared: tuple[BatchCommand, bytes] | None = None
         self.is_defined = False
 

@@ -18,7 +18,7 @@ from cloudless.batch.direct import Answer, Request
 from cloudless.batch.relay import Relay
 from cloudless.batch.remote import Remote
 from cloudless.discovery.source import multicast_source
-from cloudless.errors import CloudlessError
+from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.workflow import artifacts
 from cloudless.workflow.artifacts import Span
 
@@ -54,7 +54,7 @@ class Supply:
         self._is_closed, self._counting = threading.Event(), threading.Lock()
         self._offered_s = 0.0  # by the wall clock, which also counts sleep
         self.shared: dict[Span, None] = {}
-        self.lacks_shared = ""  # the digest of a file for all items that a node waits for in vain
+        self._lacks_shared = ""  # the digest of a file for all items that a node waits for in vain
 
     def add(self, group: str, content: Content) -> Span:
         self.catalogue.add(content)
@@ -72,17 +72,22 @@ class Supply:
         if not self.on_demand or time.time() < self._offered_s + _OFFER_S:
             return
         is_first = not self._offered_s
-        if is_first and self._listens:
+        if is_first and self._listens and not self._is_closed.is_set():
             with contextlib.suppress(OSError):  # the coordinators remain
                 self._server = direct.Server(direct.open_listener(), self._answer)
         self._offer(wait_ms=0)
         if is_first:
             threading.Thread(target=self._keep_offering, name="supply", daemon=True).start()
 
-    def check(self) -> None:
-        """Raises the CloudlessError that keeps files from the coordinators."""
+    def check(self, *, is_stuck: bool) -> None:
+        """Raises the CloudlessError that keeps files from the coordinators. If no node can work, it also raises
+        FailedPrecondition for a file that they all wait for in vain."""
         if self._relay.failure is not None:
             raise self._relay.failure
+        if is_stuck and self._lacks_shared:
+            changed = self.catalogue.changed([self._lacks_shared]) or "a file or package for all items"
+            what = f"{changed} has changed since the batch began, and no node has it as it was"
+            raise FailedPrecondition(what, reason="BatchEnded", remedy="repeat the command; it runs what is missing")
 
     def close(self) -> None:
         self._is_closed.set()
@@ -119,7 +124,7 @@ class Supply:
                 self._relay.want(Span.supplied(group, content.size, digest), each.part)
             elif digest not in self._lacking:
                 self._lacking.append(digest)
-                self.lacks_shared = digest if group == artifacts.SHARED_GROUP else self.lacks_shared
+                self._lacks_shared = digest if group == artifacts.SHARED_GROUP else self._lacks_shared
 
     def _answer(self, request: Request, data: bytes) -> tuple[Answer, bytes]:
         """Runs in a thread of the server."""

@@ -19,8 +19,10 @@ from distributed.deploy.cluster import Cluster as DaskCluster
 from distributed.utils import NoOpAwaitable, silence_logging_cmgr
 
 from cloudless.api.v1 import control_pb2
+from cloudless.batch.contents import Catalogue
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
+from cloudless.batch.supply import Supply
 from cloudless.client import Client
 from cloudless.dask import caches, cleanup, comms, deployment, project, requirements
 from cloudless.dask.hub import Hub
@@ -37,7 +39,7 @@ _LOST_WORKERS_MAX: Final = 10
 _DELETION_S: Final = 10.0  # then the guard takes over
 _OPTIONS: Final = frozenset(
     {"node_selector", "include", "exclude", "requirements", "programs", "env", "secrets", "allow_unsandboxed"}
-    | {"cpu_millis", "memory_bytes", "jobs", "gpus", "shm_size_bytes", "scratch_bytes"}
+    | {"cpu_millis", "memory_bytes", "jobs", "gpus", "shm_size_bytes", "scratch_bytes", "direct"}
 )
 
 
@@ -78,8 +80,11 @@ class Cluster(DaskCluster):
         self._fabric = Client(given._context, namespace=given.namespace)  # its own, because closing it ends all calls
         self.security = distributed.Security.temporary()
         super().__init__(asynchronous=asynchronous, quiet=True, name=f"dask-{secrets.token_hex(5)}")
+        self._remote = Remote(self._fabric._transport.send, self._fabric.namespace, self.name)
+        self._supply = Supply(self._remote, Catalogue(), on_demand=True, listens=self._options.direct)
         self._pool = Pool(
-            Remote(self._fabric._transport.send, self._fabric.namespace, self.name),
+            self._remote,
+            self._supply,
             connect=lambda address, start: self._on_loop(self._connect(address, start)),
             retire=lambda left: self._on_loop(self.scheduler.retire_workers(target=left, close_workers=True)),
             note=self._note,
@@ -147,9 +152,7 @@ class Cluster(DaskCluster):
             wanted = requirements.with_python(self._requirements, deployment.platforms_of(self._fabric, self._options))
             cleanup.delete_abandoned(send, namespace)
             keys = {"certificate": self.security.tls_worker_cert, "key": self.security.tls_worker_key}
-            deployment.define(
-                Remote(send, namespace, self.name), self._project, wanted, self._options, **keys, note=self._note
-            )
+            deployment.define(self._remote, self._supply, self._project, wanted, self._options, **keys, note=self._note)
             self._pool.run(self._stop, self._ready)
         except Exception as error:
             if not self._ready.done():
@@ -202,6 +205,8 @@ class Cluster(DaskCluster):
 
     def _delete(self, guard: cleanup.Guard) -> None:
         """Blocks the event loop, because a process that is exiting can start no thread."""
+        self._supply.close()
+        self._remote.close()
         self._fabric.close()
         with Client(self._fabric._context, timeout_s=_DELETION_S) as client:
             remote = Remote(client._transport.send, self._fabric.namespace, self.name, on_wait=_give_up)

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import functools
-import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import secret_pb2
 from cloudless.batch import definition, packages, paths, submission, targets, trees
-from cloudless.batch.contents import Catalogue, Content, Extent
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
 from cloudless.batch.supply import Supply
@@ -22,9 +18,6 @@ from cloudless.core.replacing import replace
 from cloudless.dask import worker
 from cloudless.dask.project import Project
 from cloudless.errors import FailedPrecondition
-from cloudless.workflow.artifacts import SHARED_GROUP
-
-_PACKED_BYTES_MAX: Final = 128 * 2**10
 
 
 def platforms_of(client: Client, options: MapOptions) -> list[targets.Target]:
@@ -40,6 +33,7 @@ def platforms_of(client: Client, options: MapOptions) -> list[targets.Target]:
 
 def define(
     remote: Remote,
+    supply: Supply,
     project: Project,
     wanted: packages.Requirements,
     options: MapOptions,
@@ -48,7 +42,7 @@ def define(
     key: str,
     note: Callable[[str], None],
 ) -> None:
-    """Blocks while it installs and sends the packages. Raises CloudlessError, and OSError for a local file."""
+    """Blocks while it installs the packages. Raises CloudlessError, and OSError for a local file."""
     name = remote.workflow
     request = secret_pb2.CreateSecretRequest(data={worker.CERTIFICATE: certificate.encode(), worker.KEY: key.encode()})
     request.metadata.name, request.metadata.namespace = name, remote.namespace
@@ -60,18 +54,9 @@ def define(
     each = replace(each, home="" if options.image else f"/{paths.view_path(Path.home())}")
     for text in project.warnings:
         note(f"warning: {text}")
-    with contextlib.closing(Supply(remote, Catalogue(), on_demand=False, listens=False)) as supply:
-        files = functools.partial(_archive, project.tree, supply)
-        submission.Submitter(
-            remote, each, files, wanted, options, bucket="", activity=lambda _: None, note=note, supply=supply
-        ).define()
-
-
-def _archive(tree: trees.Tree, supply: Supply) -> Iterable[bytes]:
-    """A large file goes by its digest, so a node that has a model does not fetch it again."""
-    supplied = {
-        path: supply.add(SHARED_GROUP, Content((Extent(path, 0, size),), trees.digest_of(path)))
-        for path in tree.files.values()
-        if (size := os.path.getsize(path)) > _PACKED_BYTES_MAX
-    }
-    return trees.compressed(tree.archive(supplied=supplied))
+    digests = {path: trees.digest_of(path) for path in project.tree.files.values()}
+    files = functools.partial(submission.shared_archive, project.tree, digests, supply)
+    submission.Submitter(
+        remote, each, files, wanted, options, bucket="", activity=lambda _: None, note=note, supply=supply
+    ).define()
+    supply.announce()

@@ -27,6 +27,7 @@ from cloudless.batch import received, runs
 from cloudless.batch.model import MapSummary
 from cloudless.batch.nodes import NodeWatch
 from cloudless.batch.remote import Remote
+from cloudless.batch.supply import Supply
 from cloudless.dask.worker import PORT_IN_USE, name_of
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 from cloudless.workflow import batches
@@ -63,12 +64,14 @@ class Pool:
     def __init__(
         self,
         remote: Remote,
+        supply: Supply,
         *,
         connect: Callable[[str, control_pb2.PortForwardStart], Future[None]],
         retire: Callable[[int], Future[object]],
         note: Callable[[str], None],
     ) -> None:
         self._remote, self._connect, self._retire, self._note = remote, connect, retire, note
+        self._supply = supply
         self.limit: int | None = None  # None: a worker for each slot
         self.arrived: set[str] = set()  # the names of the present workers that have reached the scheduler
         self._workers: dict[int, _Worker] = {}  # by run
@@ -106,6 +109,7 @@ class Pool:
             if not ready.done() and self._is_ready(survey):
                 ready.set_result(None)
             self._watch.check(has_worked=self._has_worked)
+            self._supply.check(is_stuck=self._watch.is_stuck)
             is_busy = time.monotonic() - self._changed_s < _BUSY_S or not ready.done()
             self._woken.wait(_BUSY_PERIOD_S if is_busy else _PERIOD_S)
 

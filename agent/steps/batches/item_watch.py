@@ -95,8 +95,8 @@ class ItemWatch:
 
     async def _read(self) -> Reading:
         reading = await asyncio.to_thread(self.gauges.read)
-        is_short = bool(pressure.shortages(reading, self.gauges.limits(), permille=pressure.RELEASE_PERMILLE))
-        if is_short and await asyncio.to_thread(self.reclaim):
+        is_short = pressure.shortages(reading, self.gauges.limits(), permille=pressure.RELEASE_PERMILLE)
+        if is_short and await asyncio.to_thread(self.reclaim) > 0:
             reading = await asyncio.to_thread(self.gauges.read)
         self._before = {task: self._before.get(task, self._reading or reading) for task in self.feeder.running}
         self._reading = reading
