@@ -1,5 +1,5 @@
 """The files of batches that a node keeps for later ones: `content-cache/SPACE/DIGEST`, with `.shared` after the name of
-a file that all items of a batch got.
+a file that all items of a batch got. An unpacked environment is a directory with such a name.
 
 A space belongs to one namespace of one fabric, so no other finds out what it holds. Nothing is synced, because readers
 check the digest. The methods block, and any thread may call them.
@@ -13,11 +13,12 @@ import os
 import re
 import secrets
 import threading
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
 from cloudless.host.files import make_private_directory
+from cloudless.host.trees import remove_tree
 
 UNUSED_S_MAX: Final = 7 * 86_400
 _FILE_BYTES_MIN: Final = 16 * 2**10  # a file counts as this much, which limits their number
@@ -46,23 +47,30 @@ class ContentCache:
     ) -> None:
         self._root, self._fabric, self._allowance = root, fabric, allowance
         self._spare_bytes, self._now_s = spare_bytes, now_s
-        self._lock = threading.Lock()
+        self._lock, self._is_loaded = threading.Lock(), False
         # Inputs, and shared files, with their sizes; the one that was used longest ago is first.
         self._kept: tuple[dict[Path, int], dict[Path, int]] = ({}, {})
         self._kept_bytes, self._coming_bytes = [0, 0], 0
-        found = []
-        for path in root.glob("*/*"):
-            with contextlib.suppress(OSError):
-                if _NAME.fullmatch(path.name):
-                    found.append(((status := path.stat()).st_mtime, path, status.st_size))
-                else:
-                    path.unlink()  # a download that a restart has interrupted
-        for _, path, size_bytes in sorted(found):
-            self._add(path, size_bytes)
+
+    @contextlib.contextmanager
+    def _locked(self) -> Iterator[None]:
+        """The first caller lists the directory, which may take seconds."""
+        with self._lock:
+            found = []
+            for path in () if self._is_loaded else self._root.glob("*/*"):
+                with contextlib.suppress(OSError):
+                    if _NAME.fullmatch(path.name):
+                        found.append((path.stat().st_mtime, path, _size_bytes(path)))
+                    else:  # a download or a deletion that a restart has interrupted
+                        self._remove(path)
+            self._is_loaded = True
+            for _, path, size_bytes in sorted(found):
+                self._add(path, size_bytes)
+            yield
 
     def open(self, namespace: str, digest: str) -> BinaryIO | None:
         """Returns the file, whose content may be damaged, or None."""
-        with self._lock:
+        with self._locked():
             for path in self._paths(namespace, digest):
                 if path in (kept := self._kept[path.suffix == _SHARED]):
                     kept[path] = kept.pop(path)
@@ -74,34 +82,48 @@ class ContentCache:
         return None
 
     def drop(self, namespace: str, digest: str) -> None:
-        with self._lock:
+        with self._locked():
             for path in self._paths(namespace, digest):
                 self._remove(path)
 
     def begin(self, namespace: str, digest: str, size_bytes: int, *, is_shared: bool) -> Download | None:
         """Makes room for a file, or returns None. An input displaces no shared file, which is used far more often."""
-        counted_bytes = max(size_bytes, _FILE_BYTES_MIN)
-        with self._lock:
-            room_bytes = min(self._allowance().size_bytes, sum(self._kept_bytes) + self._spare_bytes())
-            room_bytes -= self._coming_bytes + counted_bytes
-            if room_bytes < (0 if is_shared else self._kept_bytes[True]):
-                return None
-            self._shrink(lambda: sum(self._kept_bytes) <= room_bytes)
-            path = self._paths(namespace, digest)[is_shared]
+        counted_bytes, path = max(size_bytes, _FILE_BYTES_MIN), self._paths(namespace, digest)[is_shared]
+        with self._locked():
             try:
-                make_private_directory(self._root)
-                path.parent.mkdir(exist_ok=True)
+                if not self._make_room(path, counted_bytes, spare_bytes=self._spare_bytes()):
+                    return None
                 download = Download(path, lambda is_whole: self._end(download, counted_bytes, is_whole=is_whole))
             except OSError:
                 return None
             self._coming_bytes += counted_bytes
         return download
 
+    def keep_tree(self, namespace: str, key: str, parent: int, name: str, *, size_bytes: int) -> None:
+        """Moves a directory into the cache, if that has room and is on the same file system."""
+        path = self._paths(namespace, key)[True]
+        with self._locked(), contextlib.suppress(OSError):
+            self._remove(path)
+            if self._make_room(path, size_bytes, spare_bytes=self._spare_bytes() + size_bytes):
+                os.rename(name, path, src_dir_fd=parent)
+                self._add(path, size_bytes)
+                os.utime(path, (self._now_s(),) * 2)
+
+    def take_tree(self, namespace: str, key: str, parent: int, name: str) -> bool:
+        """Moves a directory out of the cache, and returns whether it had one."""
+        path = self._paths(namespace, key)[True]
+        with self._locked(), contextlib.suppress(OSError):
+            if path in self._kept[True]:
+                os.rename(path, name, dst_dir_fd=parent)
+                self._remove(path)
+                return True
+        return False
+
     def trim(self) -> int:
         """Deletes what is old, what the owner no longer allows, and what the disk needs. Returns how many files."""
         allowance, oldest_s = self._allowance(), self._now_s() - UNUSED_S_MAX
         allowed = set(map(self._space, allowance.namespaces))
-        with self._lock:
+        with self._locked():
             before = sum(map(len, self._kept))
             for path in [each for kept in self._kept for each in kept if allowed and each.parent not in allowed]:
                 self._remove(path)
@@ -113,7 +135,7 @@ class ContentCache:
             return before - sum(map(len, self._kept))
 
     def _end(self, download: Download, counted_bytes: int, *, is_whole: bool) -> None:
-        with self._lock:
+        with self._locked():
             self._coming_bytes -= counted_bytes
             with contextlib.suppress(OSError):
                 if is_whole:
@@ -123,6 +145,16 @@ class ContentCache:
                     self._add(download.path, counted_bytes)
             with contextlib.suppress(OSError):
                 download.partial.unlink(missing_ok=True)
+
+    def _make_room(self, path: Path, size_bytes: int, *, spare_bytes: int) -> bool:
+        room_bytes = min(self._allowance().size_bytes, sum(self._kept_bytes) + spare_bytes)
+        room_bytes -= self._coming_bytes + size_bytes
+        if room_bytes < (0 if path.suffix == _SHARED else self._kept_bytes[True]):
+            return False
+        self._shrink(lambda: sum(self._kept_bytes) <= room_bytes)
+        make_private_directory(self._root)
+        path.parent.mkdir(exist_ok=True)
+        return True
 
     def _shrink(self, is_enough: Callable[[], bool]) -> None:
         for kept in self._kept:
@@ -138,7 +170,11 @@ class ContentCache:
         is_shared = path.suffix == _SHARED
         self._kept_bytes[is_shared] -= self._kept[is_shared].pop(path, 0)
         with contextlib.suppress(OSError):
-            path.unlink()
+            if path.is_dir():
+                # First, so that a restart does not take the rest for a whole one.
+                remove_tree(path.rename(path.with_name(f"old-{secrets.token_hex(8)}")), ignore_errors=True)
+            else:
+                path.unlink()
 
     def _space(self, namespace: str) -> Path:
         return self._root / hashlib.sha256(f"{self._fabric}/{namespace}".encode()).hexdigest()[:32]
@@ -171,3 +207,8 @@ def _modified_s(path: Path) -> float:
         return path.stat().st_mtime
     except OSError:
         return 0.0
+
+
+def _size_bytes(path: Path) -> int:
+    below = (os.lstat(os.path.join(at, name)) for at, _, names in os.walk(path) for name in names)
+    return path.stat().st_size + sum(512 * each.st_blocks for each in below)

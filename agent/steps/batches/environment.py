@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import shlex
 import stat
@@ -11,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from cloudless.agent.cache.contents import ContentCache
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
 from cloudless.agent.steps.shared_files import entered, regular, remove
@@ -44,10 +46,21 @@ done"""
 
 class Environment:
     """`platform` selects the packages and programs. `own_python`: the replica is a process, and gets the agent's
-    interpreter as `python`. `seen_at` is the path at which the replica sees the batch's directory."""
+    interpreter as `python`. `seen_at` is the path at which the replica sees the batch's directory. `kept` is
+    the cache of unpacked environments, with the batch's namespace."""
 
-    def __init__(self, each: BatchCommand, *, platform: str, own_python: bool, seen_at: str) -> None:
+    def __init__(
+        self,
+        each: BatchCommand,
+        *,
+        platform: str,
+        own_python: bool,
+        seen_at: str,
+        kept: tuple[ContentCache, str] | None = None,
+    ) -> None:
         self._each, self._platform, self._own_python, self.seen_at = each, platform, own_python, seen_at
+        self._kept = kept
+        self._sealed: dict[str, tuple[str, int]] = {}  # by directory: its key, and the time of its last change
 
     async def install(self, root: int, store: Artifacts) -> None:
         """Fills the batch's directory, unless that was done. Raises OSError, ValueError and CloudlessError."""
@@ -63,9 +76,13 @@ class Environment:
         for name, spans in wanted.items():
             if not os.access(name, os.F_OK, dir_fd=root, follow_symlinks=False):
                 span, unfinished = Span.parse(spans[self._platform]), f"new-{name}"
+                key = hashlib.sha256(f"{span.digest} {self.seen_at * (name == PROGRAMS)}".encode()).hexdigest()[:32]
                 await blocking(remove, root, unfinished)
-                await store.unpack(span, root, unfinished, compressed=True, writable=False, in_frames=name == PROGRAMS)
-                await blocking(self._finish, root, unfinished, name)
+                if not (self._kept and await blocking(self._kept[0].take_tree, self._kept[1], key, root, unfinished)):
+                    in_frames = name == PROGRAMS
+                    await store.unpack(span, root, unfinished, compressed=True, writable=False, in_frames=in_frames)
+                    await blocking(self._finish, root, unfinished, name)
+                self._sealed[name] = key, await blocking(_put_in_place, root, unfinished, name)
         if self._own_python:
             await blocking(_link_python, root)
 
@@ -74,7 +91,15 @@ class Environment:
             if name == PROGRAMS:
                 _relocate(top, os.fsencode(f"{self.seen_at}/{PROGRAMS}"))
             _seal(top)
-        os.rename(unfinished, name, src_dir_fd=root, dst_dir_fd=root)
+
+    def keep(self, root: int) -> None:
+        """Moves what no item has changed to the cache, with its compiled modules. It blocks. Call it only once the
+        replica has no processes."""
+        for name, (key, sealed_ns) in self._sealed.items():
+            with contextlib.suppress(OSError), entered(root, name) as top:
+                if self._kept and (size_bytes := _size_if_unchanged(top, sealed_ns)):
+                    os.fchmod(top, 0o755)  # only root may move a directory that is read-only
+                    self._kept[0].keep_tree(self._kept[1], key, root, name, size_bytes=size_bytes)
 
     def shell_lines(self) -> list[str]:
         """The lines with which an item's script enters the environment, after it has set the user's variables."""
@@ -126,6 +151,26 @@ def _seal(top: int) -> None:
                 pass
         directories[:] = (name for name in directories if name != _MODULE_CACHE)
         os.fchmod(directory, 0o777 if path == _FONT_CACHE else 0o555)
+
+
+def _put_in_place(root: int, unfinished: str, name: str) -> int:
+    """Returns the time of that change, by the clock of the file system."""
+    with entered(root, unfinished) as top:
+        os.fchmod(top, 0o555)
+        os.rename(unfinished, name, src_dir_fd=root, dst_dir_fd=root)
+        return os.fstat(top).st_ctime_ns
+
+
+def _size_if_unchanged(top: int, sealed_ns: int) -> int:
+    """Returns 0 if more than the caches has changed. Items may own the files, but cannot set a change's time back."""
+    size_bytes = 0
+    for path, _, files, directory in os.fwalk(dir_fd=top):
+        found = [os.fstat(directory), *(os.stat(name, dir_fd=directory, follow_symlinks=False) for name in files)]
+        is_cache = path == _FONT_CACHE or path.endswith(f"/{_MODULE_CACHE}")
+        if not is_cache and any(each.st_ctime_ns > sealed_ns for each in found):
+            return 0
+        size_bytes += sum(512 * each.st_blocks for each in found)
+    return size_bytes
 
 
 def _link_python(root: int) -> None:

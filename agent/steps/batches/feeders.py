@@ -15,7 +15,7 @@ import structlog
 from cloudless.agent.core.pressure import Resource
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.runtime_api import Runtime, Sandbox
-from cloudless.agent.steps.artifacts import Artifacts
+from cloudless.agent.steps.artifacts import Artifacts, blocking
 from cloudless.agent.steps.batches import output
 from cloudless.agent.steps.batches.directory import Directory, name_of
 from cloudless.agent.steps.batches.environment import Environment
@@ -57,6 +57,7 @@ class Feeders:
         self._feeders: dict[str, Feeder] = {}
         self._watches: dict[str, ItemWatch] = {}
         self._directories: dict[str, Path] = {}
+        self._drained: set[str] = set()
 
     async def evicting(self, replica_id: str, resource: Resource) -> None:
         if (watch := self._watches.get(replica_id)) is not None:
@@ -83,7 +84,9 @@ class Feeders:
             feeder.changed()
 
     async def drain(self, replica_id: str) -> None:
+        """Call when the replica's container has ended for good, and then cancel `feed`."""
         if (feeder := self._feeders.get(replica_id)) is not None:
+            self._drained.add(replica_id)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(DRAIN_S):
                     await feeder.drain()
@@ -107,11 +110,12 @@ class Feeders:
         shared = await self.runtime.step_directory(sandbox)
         if not is_process and spec.containers[0].image != batch_names.IMAGE:
             platform = batches.image_platform(platform)
-        environment = Environment(each, platform=platform, own_python=is_process, seen_at=shared.seen_at)
+        kept = self.sharing.cache, assignment.namespace
+        environment = Environment(each, platform=platform, own_python=is_process, seen_at=shared.seen_at, kept=kept)
         use = partial(self.call, "Artifact", "UseReplicaArtifact")
         transfers = Transfers(replica_id, use, namespace=assignment.namespace, sharing=self.sharing)
         runner = ShellRunner(
-            Directory(shared.path, each, environment, mask=lambda text: _masked(assignment, text)),
+            directory := Directory(shared.path, each, environment, mask=lambda text: _masked(assignment, text)),
             each,
             transfers,
             checkpoints=Artifacts(replica_id, use),
@@ -148,7 +152,10 @@ class Feeders:
         finally:
             del self._feeders[replica_id], self._watches[replica_id], self._directories[replica_id]
             await cancel_all(tasks)
-            runner.close()
+            with contextlib.closing(runner):
+                if replica_id in self._drained:
+                    self._drained.remove(replica_id)
+                    await blocking(environment.keep, directory.root)
 
 
 def _masked(assignment: Assignment, text: str) -> str:

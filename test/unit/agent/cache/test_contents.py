@@ -75,7 +75,7 @@ def test_a_file_that_is_too_large_damaged_or_interrupted_is_not_kept(disk):
     disk.put("2", size=301 * KIB)
     disk.put("3", is_whole=False)
     interrupted = disk.cache.begin("a", "4" * 32, KIB, is_shared=False)
-    disk.opened()
+    disk.opened().trim()
     assert disk.letters() == "1"
     interrupted.end(is_whole=False)
 

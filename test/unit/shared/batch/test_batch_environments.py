@@ -10,10 +10,12 @@ import stat
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 
 import pytest
 
+from cloudless.agent.cache.contents import Allowance, ContentCache
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts
 from cloudless.agent.steps.batches.environment import Environment
@@ -24,9 +26,11 @@ from cloudless.batch.model import MapOptions, MapResult
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host import package_tools
+from cloudless.host.files import opened
 from cloudless.host.python_packages import installation
 from cloudless.release import checkout
 from cloudless.testing.package_files import PLACEHOLDER, conda_package, source_distribution, wheel
+from cloudless.testing.waiting import until
 from cloudless.workflow import relocation
 from cloudless.workflow.artifacts import Packer
 
@@ -447,3 +451,41 @@ def test_a_package_from_a_path_is_installed_each_time_and_keeps_its_digest():
     Path("requirements.txt").write_text(f"{wheel(Path('own'), 'tool').absolute()}\n")
     first, second = Batch(OLD), Batch(OLD)
     assert (installs(first), installs(second), first.each.packages) == (1, 1, second.each.packages)
+
+
+@pytest.mark.parametrize(
+    ("script", "namespace", "is_kept"),
+    [
+        (":", "a", True),
+        (":", "b", False),
+        ("chmod u+w tool.py; touch -r tool.py ../time; echo >>tool.py; touch -r ../time tool.py", "a", False),
+        ("chmod u+w .; touch more.py", "a", False),
+    ],
+)
+def test_an_environment_goes_unpacked_to_the_next_batch_of_its_namespace_unless_an_item_has_changed_it(
+    tmp_path, script, namespace, is_kept
+):
+    wheel(WHEELS, "tool")
+    Path("requirements.txt").write_text("tool\n")
+    batch, allowance = Batch(OLD), Allowance(2**30)
+    cache = ContentCache(
+        tmp_path / "kept", fabric="", allowance=lambda: allowance, spare_bytes=lambda: 2**30, now_s=time.time
+    )
+
+    def installed(name, namespace):
+        (root := tmp_path / name).mkdir()
+        environment = Environment(batch.each, platform=OLD, own_python=False, seen_at="/b", kept=(cache, namespace))
+        with opened(root, os.O_RDONLY) as descriptor:
+            asyncio.run(environment.install(descriptor, Artifacts("r", batch._use)))
+        return environment, root / "packages"
+
+    first, directory = installed("first", "a")
+    (directory / "__pycache__/tool.pyc").touch()
+    until(lambda: (tmp_path / "tick").touch() or (tmp_path / "tick").stat().st_ctime_ns > directory.stat().st_ctime_ns)
+    subprocess.run(["sh", "-ec", script], cwd=directory, check=True)
+    with opened(directory.parent, os.O_RDONLY) as descriptor:
+        first.keep(descriptor)
+    _, directory = installed("second", namespace)
+    assert (directory / "__pycache__/tool.pyc").exists() == is_kept
+    assert [each.read_text().count("\n") for each in directory.glob("*.py")] == [2]
+    assert directory.stat().st_mode & 0o222 == 0
