@@ -11,11 +11,31 @@ from distributed.comm.core import CommClosedError
 from distributed.protocol.serialize import Serialized, merge_and_deserialize
 from distributed.versions import get_versions
 
+_AHEAD_S: Final = 0.5
+_AHEAD_MAX: Final = 64
 _SCATTER_ATTEMPTS: Final = 5
 _SCATTER_WAIT_S: Final = 60.0  # for a worker, while the last one is being replaced
 
 
+def saturation(duration_s: float, *, configured: float) -> float:
+    """Returns how many tasks of this duration a worker holds. A negative duration is not known yet."""
+    return max(configured, min(_AHEAD_MAX, _AHEAD_S // max(duration_s, 1e-3))) if duration_s >= 0 else configured
+
+
 class Scheduler(distributed.Scheduler):
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self._configured_saturation = self.WORKER_SATURATION
+
+    def stimulus_queue_slots_maybe_opened(self, *, stimulus_id: str) -> None:
+        """Gives workers more short tasks ahead than Dask would, because each message passes a coordinator."""
+        duration_s = self.queued.peek().prefix.duration_average if self.queued else -1.0
+        if (wanted := saturation(duration_s, configured=self._configured_saturation)) != self.WORKER_SATURATION:
+            self.WORKER_SATURATION = wanted
+            for worker in self.workers.values():
+                self.check_idle_saturated(worker)
+        super().stimulus_queue_slots_maybe_opened(stimulus_id=stimulus_id)
+
     async def scatter(
         self,
         data: dict[Any, Any],

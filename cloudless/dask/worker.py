@@ -26,6 +26,9 @@ KEY: Final = "CLOUDLESS_DASK_KEY"
 PORT_IN_USE: Final = 75  # an exit status
 CALLER_WAIT_S: Final = 30.0
 SILENCE_S_MAX: Final = 300.0  # the scheduler answers each heartbeat, so this means that the caller's machine is gone
+_GATHER_S: Final = 0.1
+_PROMPT_S: Final = 0.002  # Dask's own interval
+_READY_MIN: Final = 4
 _FATAL: Final = threading.Event()
 
 
@@ -105,6 +108,11 @@ async def _work(name: str, listener: socket.socket, memory_bytes: int) -> None:
     class Worker(distributed.Worker):
         def start_http_server(self, *_: Any, **__: Any) -> None:
             """Opens no port for metrics, which would have no authentication."""
+
+        def batched_send(self, msg: dict[str, Any]) -> None:
+            """Reports several tasks in one message while enough others wait."""
+            self.batched_stream.interval = _GATHER_S if len(self.state.ready) >= _READY_MIN else _PROMPT_S
+            super().batched_send(msg)
 
     # Neither tasks nor the programs that they start need to see these.
     certificate, key = os.environ.pop(CERTIFICATE), os.environ.pop(KEY)

@@ -7,6 +7,8 @@ The whole time is that of the command, with all start-up: Python, sending packag
 and workers. The time once ready runs from the moment when all processes are up, before they load the model, to the last
 result. For `map`, that is from the start of the first item's script to the end of the last. Both have the target.
 
+A vector is an array. Dask pickles each number of a list on its own, which takes longer than the model.
+
 Needs root for containers, a package index, and the model from Hugging Face. ROUNDS and TEXTS change the sizes.
 """
 
@@ -56,7 +58,7 @@ def embed(text):
     tokenizer, session = model()
     ids = numpy.array([tokenizer.encode(text).ids])
     inputs = {"input_ids": ids, "attention_mask": numpy.ones_like(ids), "token_type_ids": numpy.zeros_like(ids)}
-    return session.run(None, inputs)[0][0].mean(axis=0).tolist()
+    return session.run(None, inputs)[0][0].mean(axis=0)
 
 def embed_all(texts):
     return list(map(embed, texts))
@@ -71,7 +73,7 @@ with {pool}:
     {wait}
     began = time.time()
     vectors = {work}
-    print(json.dumps([began, time.time(), vectors]))
+    print(json.dumps([began, time.time(), [each.tolist() for each in vectors]]))
 """
 CHUNKS = "[texts[at : at + 25] for at in range(0, len(texts), 25)]"
 DASK = {
@@ -89,7 +91,8 @@ SCRIPTS = {
     "each.py": PROGRAM.format(**DASK, work="client.gather(client.map(embed, texts))"),
     "chunks.py": PROGRAM.format(**DASK, work=f"sum(client.gather(client.map(embed_all, {CHUNKS})), [])"),
     "item.py": "import json, sys, time\nfrom embedding import embed_all\nbegan = time.time()\n"
-    "vectors = embed_all(sys.stdin.read().splitlines())\nprint(json.dumps([began, time.time(), vectors]))\n",
+    "vectors = embed_all(sys.stdin.read().splitlines())\n"
+    "print(json.dumps([began, time.time(), [each.tolist() for each in vectors]]))\n",
 }
 
 

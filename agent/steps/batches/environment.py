@@ -78,13 +78,16 @@ class Environment:
                 span, unfinished = Span.parse(spans[self._platform]), f"new-{name}"
                 key = hashlib.sha256(f"{span.digest} {self.seen_at * (name == PROGRAMS)}".encode()).hexdigest()[:32]
                 await blocking(remove, root, unfinished)
-                if not (self._kept and await blocking(self._kept[0].take_tree, self._kept[1], key, root, unfinished)):
+                if not await blocking(self._take_kept, key, root, unfinished):
                     in_frames = name == PROGRAMS
                     await store.unpack(span, root, unfinished, compressed=True, writable=False, in_frames=in_frames)
                     await blocking(self._finish, root, unfinished, name)
                 self._sealed[name] = key, await blocking(_put_in_place, root, unfinished, name)
         if self._own_python:
             await blocking(_link_python, root)
+
+    def _take_kept(self, key: str, root: int, name: str) -> bool:
+        return self._kept is not None and self._kept[0].take_tree(self._kept[1], key, root, name)
 
     def _finish(self, root: int, unfinished: str, name: str) -> None:
         with entered(root, unfinished) as top:

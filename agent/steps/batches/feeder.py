@@ -25,13 +25,14 @@ log = structlog.get_logger(__name__)
 
 RENEW_S: Final = 2.0  # also how soon it learns that another node has finished an item
 POLL_MS: Final = 5000
-AHEAD_S: Final = 0.25  # short items are fetched this far ahead, so that no slot waits for a coordinator
+AHEAD_S: Final = 1.0  # short items are fetched this far ahead, so that no slot waits, and an exchange carries several
 AHEAD_BYTES: Final = 8 * 2**20  # for each slot: their inputs and results, which another node might move sooner
 GATHER_S: Final = 0.05  # their results are stored together
-REPORT_S: Final = 0.25  # and reported with the next request for items, or after this time
+REPORT_S: Final = 1.0  # and reported with the next request for items, or after this time
 CHECKPOINT_S: Final = 30.0
 TICK_S: Final = 0.5
 STALL_S: Final = 2.0  # once every slot has had its item for this long, those that were fetched ahead are returned
+_AHEAD_ITEMS_MAX: Final = 96  # for each slot
 _REMEMBERED_MAX: Final = 4096
 
 
@@ -114,11 +115,12 @@ class _Held:
 
 
 class _Cost(NamedTuple):
-    """What the transfers of an item took."""
+    """What the transfers of an item took, and how it ended."""
 
     seconds: float
     input_bytes: int
     result_bytes: int
+    has_succeeded: bool
 
 
 @dataclass(eq=False)
@@ -230,9 +232,14 @@ class Feeder:
         if not self._costs or self.each.at_most_once or self._is_stalled():
             return 0
         typical_s, slots = max(statistics.median(self._durations_s), 1e-4), self.slots()
-        lead_s = AHEAD_S + min(self._costs[-1].seconds, typical_s)
+        # A broken node fails quickly, and would use up a retry of each item that it has fetched.
+        lead_s = AHEAD_S if any(each.has_succeeded for each in self._costs) else AHEAD_S / 4
+        lead_s += min(self._costs[-1].seconds, typical_s)
         size_bytes = max(each.input_bytes + each.result_bytes for each in self._costs)
-        return min(self.runner.ahead_max, int(slots * lead_s / typical_s), slots * AHEAD_BYTES // (size_bytes + 1))
+        if typical_s > STALL_S / 2:  # they would be returned
+            return 0
+        limits = self.runner.ahead_max, slots * _AHEAD_ITEMS_MAX, slots * AHEAD_BYTES // (size_bytes + 1)
+        return min(int(slots * lead_s / typical_s), *limits)
 
     def _is_stalled(self) -> bool:
         running = self._running.values()
@@ -334,7 +341,7 @@ class Feeder:
             for held, found in zip(helds, await self.runner.collect([each.task for each in helds]), strict=True):
                 held.transfer_s += self._now_s() - held.started_s - held.duration_s
                 result_bytes = Span.parse(found.artifact).size if found.artifact else 0
-                self._costs.append(_Cost(held.transfer_s, held.task.item.size, result_bytes))
+                self._costs.append(_Cost(held.transfer_s, held.task.item.size, result_bytes, found.status == 0))
                 held.checkpoint = found.checkpoint or held.checkpoint
                 outcome, code, message = self._verdict(held, found)
                 message += f"; its checkpoint was not stored: {found.unsaved[:200]}" if found.unsaved else ""

@@ -1,0 +1,33 @@
+"""Workers hold more tasks only while those are short."""
+
+import asyncio
+
+import distributed
+import pytest
+
+from cloudless.dask.scheduler import Scheduler, saturation
+
+
+@pytest.mark.parametrize(("duration_s", "wanted"), [(-1, 1.1), (0, 64), (0.125, 4), (10, 1.1)])
+def test_a_worker_holds_half_a_second_of_tasks(duration_s, wanted):
+    assert saturation(duration_s, configured=1.1) == wanted
+
+
+async def test_the_scheduler_keeps_dasks_own_invariants_while_it_changes_the_saturation():
+    seen = set()
+
+    class Watch(distributed.SchedulerPlugin):
+        def transition(self, *_, **__):
+            seen.add(scheduler.WORKER_SATURATION)
+
+    async with (
+        Scheduler(
+            host="127.0.0.1", port=0, dashboard=False, dashboard_address="127.0.0.1:0", validate=True
+        ) as scheduler,
+        distributed.Worker(scheduler.address, nthreads=1, dashboard_address="127.0.0.1:0"),
+        distributed.Client(scheduler.address, asynchronous=True) as client,
+    ):
+        scheduler.add_plugin(Watch())
+        async with asyncio.timeout(120):
+            assert await client.gather(client.map(abs, range(300))) == list(range(300))
+        assert (max(seen) > 2, scheduler.WORKER_SATURATION) == (True, 1.1)
