@@ -66,6 +66,7 @@ class Page:
     sequence: int = 0  # of the last record that was read
     is_live: bool = True
     failure: str = ""
+    is_cancelled: bool = False
     attempts: dict[int, Output] = field(default_factory=dict)  # the last that failed, by position
 
 
@@ -122,9 +123,8 @@ def outcomes(remote: Remote, page: Page) -> list[Outcome]:
         page.is_live = response.phase in _LIVE
         if not page.is_live and page.open:
             run = _get(remote, page.id)
-            page.failure = (
-                f"run {page.id} {'was cancelled' if run.phase == 'Cancelled' else 'failed'}: {run.error.message}"
-            )
+            page.is_cancelled = run.phase == "Cancelled"
+            page.failure = f"run {page.id} {'was cancelled' if page.is_cancelled else 'failed'}: {run.error.message}"
     except NotFound:
         page.is_live, page.failure = False, f"run {page.id} was deleted"
     page.failure = page.failure.removesuffix(": ")

@@ -67,7 +67,9 @@ class Cluster(DaskCluster):
         **options: Any,
     ) -> None:
         if unknown := sorted(options.keys() - _OPTIONS):
-            raise TypeError(f"Cluster has no option {unknown[0]!r}; it has {', '.join(sorted(_OPTIONS))}")
+            raise TypeError(
+                f"Cluster has no option {unknown[0]!r}; it has n_workers, packages, {', '.join(sorted(_OPTIONS))}"
+            )
         if any(
             isinstance(each, str)
             for each in (packages, *map(options.get, ("include", "exclude", "programs", "secrets")))

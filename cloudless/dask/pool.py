@@ -25,7 +25,7 @@ from cloudless.api.v1 import batch_pb2, control_pb2, run_pb2
 from cloudless.archive.tarstream import BadArchive
 from cloudless.batch import received, runs
 from cloudless.batch.model import MapSummary
-from cloudless.batch.nodes import NodeWatch
+from cloudless.batch.nodes import PATIENCE_S, NodeWatch, idleness
 from cloudless.batch.remote import Remote
 from cloudless.batch.supply import Supply
 from cloudless.dask.worker import PORT_IN_USE, name_of
@@ -43,6 +43,7 @@ _LAST_WORDS_S: Final = 3.0  # for a worker that has crashed to report why
 _STRAGGLERS_S: Final = 5.0
 _PORTS: Final = range(20_000, 30_000)  # below the node ports, and those that Linux assigns
 _GONE: Final = ("Away", "Paused", "Frozen", "Stopping")
+_CAUSES_MAX: Final = 5
 _LAST_LINES: Final = 30  # Dask wraps the cause in errors of its own
 
 
@@ -79,7 +80,7 @@ class Pool:
         self._retiring: Future[object] | None = None
         self._woken, self._has_worked = threading.Event(), False
         self._failures, self._backoff = 0, Backoff(first_s=0.2, max_s=30.0)
-        self._changed_s = self._start_s = self._ready_s = time.monotonic()
+        self._changed_s = self._start_s = self._ready_s = self._hopeful_s = time.monotonic()
         self._watch = NodeWatch(
             remote, MapSummary(remote.workflow, 0), lambda text: note(text.removesuffix("; Ctrl-C detaches"))
         )
@@ -110,8 +111,18 @@ class Pool:
                 ready.set_result(None)
             self._watch.check(has_worked=self._has_worked)
             self._supply.check(is_stuck=self._watch.is_stuck)
+            self._check_nodes(survey)
             is_busy = time.monotonic() - self._changed_s < _BUSY_S or not ready.done()
             self._woken.wait(_BUSY_PERIOD_S if is_busy else _PERIOD_S)
+
+    def _check_nodes(self, survey: batch_pb2.ListBatchNodesResponse) -> None:
+        """A program must not wait in `Cluster()` for a node that may never come."""
+        if self._has_worked or not self._watch.is_stuck:
+            self._hopeful_s = time.monotonic()
+        elif time.monotonic() - self._hopeful_s > PATIENCE_S:
+            causes = (idleness(each.node, each.message or each.reason) for each in survey.nodes[:_CAUSES_MAX])
+            remedy = "ask for less, or wait until a node takes work"
+            raise FailedPrecondition(f"no node can run a worker: {'; '.join(causes)}", reason="NoNodes", remedy=remedy)
 
     def _is_ready(self, survey: batch_pb2.ListBatchNodesResponse) -> bool:
         """Waits a little for the workers after the first, because joblib counts them once, and with one stays local."""
@@ -129,6 +140,8 @@ class Pool:
             name = name_of(worker.port)
             if worker.page.id not in live and name not in self._dismissed:
                 has_arrived, failure = name in self.arrived, self._failure_of(worker)
+                if worker.page.is_cancelled:  # the pool forgets the runs that it cancels itself
+                    raise FailedPrecondition("it was cancelled in the fabric", reason="BatchEnded")
                 self._end(worker)
                 if failure and has_arrived:
                     self._note(f"warning: a Dask worker has failed: {failure}")

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from cloudless.batch import mentions, paths, payload, trees
 from cloudless.batch.model import MapOptions
+from cloudless.wording import listed
 from cloudless.workflow.batch_files import VIEW_ROOT
 
 # The part of Cloudless that a worker runs. It goes along, so it always fits the caller's.
@@ -78,6 +79,8 @@ def of_caller(options: MapOptions) -> Project:
         sent.absolute_path
     )
     warnings += (each for each in sent.warnings if each.startswith("--include"))
+    if data := sorted(paths.shown(each) for each in sent.tree.files.values() if not each.endswith(".py")):
+        warnings.append(f"every worker's device gets {listed(data)}; exclude=[...] keeps a file here")
     return Project(script, sent.tree, env, imports - own - _SHELLS - {"cloudless"}, warnings)
 
 

@@ -188,6 +188,7 @@ def test_dask_and_joblib_work_on_every_kind_of_node_and_each_worker_loads_a_mode
     assert process.returncode == 0
     assert "Traceback" not in said
     assert "Mismatch" not in said
+    assert "every worker's device gets model.txt;" in said
     assert not remains(pool, ("workflows", "secrets"))
 
 
@@ -205,6 +206,20 @@ def test_results_are_right_while_one_node_sleeps_and_another_is_killed_and_both_
         pool.phone.start()
     assert told(process) == [["laptop", "phone", "server"]]
     assert process.wait() == 0
+
+
+def test_a_cluster_that_is_cancelled_in_the_fabric_ends(pool, program):
+    process = program(IDLE.format(1), stderr=subprocess.PIPE)
+    name, _ = told(process)
+    pool.fabric.ctl("map", "--cancel", name)
+    until(lambda: not remains(pool, ("workflows", "secrets")), timeout_s=120)
+    assert f"cluster {name} ends: it was cancelled" in process.communicate("\n")[1]
+
+
+@pytest.mark.soak
+def test_a_cluster_that_fits_no_node_says_so_and_does_not_wait(pool, program):
+    process = program(IDLE.format("memory_bytes=10**13"), stderr=subprocess.PIPE)
+    assert "no node can run a worker" in process.communicate("\n", timeout=120)[1]
 
 
 def test_the_cluster_ends_when_its_caller_is_killed_with_its_process_group(pool, program):

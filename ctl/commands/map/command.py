@@ -185,9 +185,8 @@ def map_(
     if cancel:
         ended = batch.cancel(app.client.send, app.namespace, cancel)
         said = f"{cancel} cancelled" if ended else f"{cancel} has ended already"
-        formats.print_result(
-            app, output, {"batch": cancel, "runs": ended}, f"{said}; its command collects what has finished"
-        )
+        said += "" if cancel.startswith("dask-") else "; its command collects what has finished"
+        formats.print_result(app, output, {"batch": cancel, "runs": ended}, said)
         return 0
     line, policy = grammar.line_of(words, arg_files), halting.policy_of(halt)
     if policy and detach:
