@@ -12,6 +12,7 @@ mentions       the texts in a command or a script that may be paths
 paths          absolute paths, and how an item finds them
 trees          the archives of those files
 packages       the script's Python packages, for each platform of the nodes
+requirement_files  the files behind their lists
 environment_cache  what their lists have resolved to
 
 The run:

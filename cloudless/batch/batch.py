@@ -72,14 +72,15 @@ def run(
         digest_of = functools.cache(trees.digest_of) if journal is None else journal.digest
         # Only what decides the results, so that a repeat with other limits or nodes goes on with the same batch.
         rest = *settings, requirements and requirements.text, *form
-        work, as_0_3 = digest(*sent.identity(digest_of), *rest), False
+        behind = _digests_behind(requirements)
+        work, as_0_3 = digest(*sent.identity(digest_of), *rest, *behind), False
         if results is not None and stored is not None and stored.journal.is_of_0_3 and merged is None:
             earlier = digest(*sent.identity(digest_of, as_0_3=True), *rest)
             if as_0_3 := _name(earlier, os.path.abspath(results)) == stored.journal.batch:
                 work = earlier
         shared = {path: digest_of(path) for path in sent.tree.files.values()}
         if merged is not None:
-            merged.begin(work, shared, digest(requirements and requirements.text))
+            merged.begin(work, shared, digest(requirements and requirements.text, *behind))
         else:
             name = _name(work, os.path.abspath(results) if results else [os.getcwd(), *(one.name for one in items)])
         planned, known = Planner(
@@ -141,6 +142,14 @@ def _check(command: Sequence[str], options: MapOptions) -> None:
         raise InvalidArgument(message, reason="BadCommand", remedy=remedy)
     if options.at_most_once and options.retries:
         raise InvalidArgument("an item that runs at most once has no retries", reason="BadCommand")
+
+
+def _digests_behind(requirements: packages.Requirements | None) -> list[str]:
+    if requirements is None:
+        return []
+    from cloudless.batch import requirement_files  # it is slow to import, and most batches have no packages
+
+    return requirement_files.digests(requirements)
 
 
 def _name(work: str, place: object) -> str:

@@ -128,7 +128,7 @@ class Collector:
         if self._has_failed_files:
             shutil.rmtree(self._failed / planned.item.name, ignore_errors=True)
         if self._results is not None and not self._prints:
-            return [(planned, outcome, self._results.stage(received))]
+            return [(planned, outcome, self._results.stage(received)._replace(source=planned.source))]
         self._print(planned, outcome, received)
         return []
 

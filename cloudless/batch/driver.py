@@ -20,6 +20,7 @@ from cloudless.workflow import artifacts, batches
 from cloudless.workflow.artifacts import Span
 
 POLL_S: Final = 0.1
+POLL_S_MAX: Final = 0.5
 POLL_S_PER_RUN: Final = 0.02
 PAGES_MAX: Final = 1000  # live runs of one batch
 RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result is lost, while no other succeeds
@@ -62,6 +63,7 @@ class Driver:
         self._resubmitted: Counter[str] = Counter()
         self._waits_for_room, self._keeps_others, self._polled_s = False, False, time.monotonic()
         self._noted: set[str] = set()
+        self._began_s = time.monotonic()
         self._halt = halting.policy_of(options.halt)
         self._slots, self._slots_due_s = 0, 0.0
         self._ended_s: deque[float] = deque()  # with --halt: when each item of the last second ended
@@ -194,7 +196,10 @@ class Driver:
         self._observer.activity(self._summary, text)
 
     def _period_s(self) -> float:
-        return max(POLL_S, POLL_S_PER_RUN * len(self._pages))
+        """A poll takes the same cores as items, so there are fewer while the end is far."""
+        ended, elapsed_s = self._summary.succeeded + len(self._summary.failed), time.monotonic() - self._began_s
+        left_s = 0.0 if self._halt else elapsed_s * (len(self._open) / ended if ended else 0.5)
+        return max(POLL_S, min(POLL_S_MAX, left_s / 10), POLL_S_PER_RUN * len(self._pages))
 
     def _submit(self) -> bool:
         if not self._todo or self._waits_for_room or len(self._pages) >= PAGES_MAX or not (count := self._allowance()):

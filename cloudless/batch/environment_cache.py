@@ -17,6 +17,7 @@ from typing import Final
 
 import msgspec
 
+from cloudless.batch import requirement_files
 from cloudless.batch.contents import Content, Extent
 from cloudless.host import package_tools
 from cloudless.workflow import artifacts
@@ -24,8 +25,6 @@ from cloudless.workflow import artifacts
 _FORMAT: Final = 1
 _UNUSED_S_MAX: Final = 30 * 86_400
 _BYTES_MAX: Final = 10 * 2**30  # beyond it, archives that were not used today are deleted
-_LISTS_MAX: Final = 100
-_INCLUDED: Final = re.compile(r"(?m)^\s*(?:-r|-c|--requirement|--constraint)[\s=]*(\S+)")
 _LINKS: Final = re.compile(r"(?m)^\s*(?:-f|--find-links)[\s=]*(\S+)")
 _COMPUTED: Final = re.compile(r"""dynamic\s*=[^]]*["']dependencies""")
 _DISTRIBUTIONS: Final = (".whl", ".gz", ".zip")
@@ -63,11 +62,11 @@ def lists_in(listed: Path, home: Path) -> list[object] | None:
             data = (path := todo.pop()).read_bytes()
         except (OSError, ValueError):
             return None
-        text = os.fsdecode(data.replace(b"\0", b"").lstrip(b"\xff\xfe\xef\xbb\xbf"))
+        text = requirement_files.text_of(data)
         found.append((data, [os.environ.get(name) for name in _VARIABLE.findall(text)]))
-        todo += (path.parent / each.removeprefix("file://") for each in _INCLUDED.findall(text))
+        todo += requirement_files.included_by(text, path.parent)
         places += _LINKS.findall(text)
-        if len(found) > _LISTS_MAX or (path.name == "pyproject.toml" and _COMPUTED.search(text)):
+        if len(found) > requirement_files.LISTS_MAX or (path.name == "pyproject.toml" and _COMPUTED.search(text)):
             return None
     for place in (home / each.removeprefix("file://") for each in places):
         with contextlib.suppress(OSError, ValueError):

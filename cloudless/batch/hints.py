@@ -17,6 +17,7 @@ _NEEDED: Final = re.compile(r"it needs (.+?)(?:, | and )")
 _NO_FILE: Final = re.compile(r"no such file|not found|does not exist|cannot open|can't open", re.IGNORECASE)
 _DENIED: Final = re.compile(r"permission denied|read-only file system", re.IGNORECASE)
 _ABSOLUTE: Final = re.compile(r"""(^|[\s'"‘])/\w""")  # noqa: RUF001 - GNU's tools quote so
+_IN_ENVIRONMENT: Final = re.compile(r"/(packages|programs)/")
 _AS_ARGUMENT: Final = "an absolute path in a script means the node; pass it as an argument, or make it relative"
 _BY_CODE: Final = {
     merge.EXISTS: "--overwrite lets items replace or delete files that you have; "
@@ -44,6 +45,8 @@ def after(failed: Sequence[MapResult], sent: Payload, options: MapOptions, *, ha
     about_files = [line for line in lines if _NO_FILE.search(line) or _DENIED.search(line)]
     if name := next((name for name in sent.left_out if any(name.rstrip("/") in line for line in about_files)), ""):
         return f"{name} did not go along with the command; --include {name} sends it"
+    if any(_IN_ENVIRONMENT.search(line) and _DENIED.search(line) for line in about_files):
+        return "installed packages are read-only; write to $TMPDIR, or to $XDG_CACHE_HOME for downloads"
     if any(map(_ABSOLUTE.search, about_files)):
         return _AS_ARGUMENT
     if about_files:

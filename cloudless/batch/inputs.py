@@ -142,11 +142,15 @@ def _of_values(given: Values, number: int) -> Input:
     return Input(text, name or "%", number, rows=given.rows)
 
 
+def block_name(number: int) -> str:
+    return f"block-{number:07}"
+
+
 def _input_of(given: Given, number: int) -> Input:
     if isinstance(given, Values):
         return _of_values(given, number)
     if isinstance(given, Block):
-        return Input(f"block {number}", f"block-{number:07}", number, block=given)
+        return Input(f"block {number}", block_name(number), number, block=given)
     text = given if isinstance(given, str) else given.key if isinstance(given, BucketObject) else relative_path(given)
     _check_text(text, number)
     if isinstance(given, str):

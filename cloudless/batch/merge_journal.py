@@ -136,6 +136,9 @@ class MergeJournal:
         differing = (path for path in {*before, *now} if before.get(path) != now.get(path))
         return all(self.is_as_written(path) or (path not in before and path in self.writes) for path in differing)
 
+    def source_of(self, name: str) -> str:
+        return self._items[name].source if name in self._items else ""
+
     def state(self, planned: Planned) -> Literal["missing", "done", "incomplete", "outdated"]:
         """`incomplete`: a part of its result was undone. `outdated`: its result is of another script or input, or a
         second run would not start from the same input."""

@@ -12,7 +12,7 @@ import msgspec
 
 from cloudless.batch import pages
 from cloudless.batch.contents import Content
-from cloudless.batch.inputs import Input
+from cloudless.batch.inputs import Input, block_name
 from cloudless.batch.merge_journal import MergeJournal
 from cloudless.batch.model import MapOptions, Observer
 from cloudless.batch.own_files import Finder
@@ -51,6 +51,8 @@ class Planner:
                 shown_s = time.monotonic()
             state = self._state(planned := self._planned(item))
             outdated += [item.name] * (state == "outdated")
+            if state == "outdated" and item.block and options.existing != "overwrite":
+                self._check_records(planned)
             known.add(planned.key)
             completes = state == "incomplete" and options.existing != "keep" and not options.at_most_once
             incomplete += completes
@@ -72,7 +74,24 @@ class Planner:
         if printed:
             what = f"the output of {counted(printed, 'item')} with a result is not printed again"
             self.observer.note(f"warning: {what}; --results keeps outputs")
+        if (
+            items
+            and items[-1].block
+            and self.results
+            and (self.results.root / (name := block_name(len(items) + 1))).exists()
+        ):
+            self.observer.note(f"warning: the input has fewer blocks than before, so {name} and later results are old")
         return todo, known
+
+    def _check_records(self, planned: pages.Planned) -> None:
+        """A block is named by its position, so its old result may lack records that no other block has."""
+        journal = self.merged or self.results
+        if journal is not None and journal.source_of(planned.item.name) not in ("", planned.source):
+            raise FailedPrecondition(
+                f"{planned.item.text} has other records than when it got its result",
+                reason="ResultsExist",
+                remedy="--overwrite runs the changed blocks again; --keep would skip their new records",
+            )
 
     def _planned(self, item: Input) -> pages.Planned:
         own = self.finder.own(item)
@@ -87,7 +106,7 @@ class Planner:
         content = "".join((source, *(given[path] for path in sorted(own.inputs if self.as_0_3 else given))))
         number = item.number * self.is_numbered
         key = digest(self.work, item.name, content, number, *([item.rows] if item.rows else ()))[:16]
-        rest = digest(source, number, item.rows)[:16] if self.merged else ""
+        rest = digest(source, number, item.rows)[:16] if self.merged or item.block else ""
         return pages.Planned(key, item, own, given, rest, source[:32] if item.block else "")
 
     def _state(self, planned: pages.Planned) -> str:

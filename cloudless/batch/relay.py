@@ -48,20 +48,24 @@ class Relay:
 
     def store(self, spans: Iterable[Span], *, told: Callable[[int], None], may_exist: bool = False) -> None:
         """Returns when the coordinators have all of them. `told` gets the bytes so far. Raises ResourceExhausted, and
-        InvalidArgument if a file has changed."""
-        sending, size_bytes = deque[Future[None]](), 0
+        once it has sent the others, InvalidArgument for a file that has changed."""
+        sending, size_bytes, changed = deque[Future[None]](), 0, list[str]()
+
+        def store(span: Span, part: int) -> None:
+            if not (may_exist and self._exists(span, part)) and not self._send(span, part):
+                changed.append(span.digest)
+
         for span in spans:
-            for part, _, length in span.ranges():
+            content = self._catalogue.find(span.digest)  # its size counts, because the file may have grown since
+            for part, _, length in span._replace(size=content.size if content else 1).ranges():
                 if len(sending) > _PARTS_AT_ONCE:
                     sending.popleft().result()
-                sending.append(self._pool.submit(self._store, span, part, may_exist))
+                sending.append(self._pool.submit(store, span, part))
                 told(size_bytes := size_bytes + length)
         for each in sending:
             each.result()
-
-    def _store(self, span: Span, part: int, may_exist: bool) -> None:
-        if not (may_exist and self._exists(span, part)) and not self._send(span, part):
-            what = f"{self._catalogue.changed([span.digest]) or 'a file'} changed during the batch"
+        if changed:
+            what = f"{self._catalogue.changed(changed) or 'a file'} changed during the batch"
             raise InvalidArgument(what, reason="BadInput", remedy="try again")
 
     def _exists(self, span: Span, part: int) -> bool:

@@ -29,6 +29,7 @@ class _Line(Line, omit_defaults=True):
     result: str = ""
     key: str = ""
     files: tuple[str, ...] = ()  # of the result, percent-encoded
+    source: str = ""  # stands for the records of a block
 
 
 class Staged(NamedTuple):
@@ -37,6 +38,7 @@ class Staged(NamedTuple):
     directory: Path
     files: tuple[str, ...]  # by their paths in it
     warnings: tuple[str, ...]
+    source: str = ""
 
 
 class Results:
@@ -62,6 +64,9 @@ class Results:
             return "outdated" if known.key else "missing"  # without a key, its replacement was interrupted
         return "done" if all(os.path.lexists(path / _decoded(each)) for each in known.files) else "incomplete"
 
+    def source_of(self, name: str) -> str:
+        return self._results[name].source if name in self._results else ""
+
     def stage(self, received: Received) -> Staged:
         return lay_out(received, self.journal.new_path())
 
@@ -71,7 +76,8 @@ class Results:
         paths = [os.path.join(staged.directory, each) for _, _, staged in results for each in staged.files]
         list(self._syncing.map(_sync, (paths[at::_SYNCS_AT_ONCE] for at in range(min(len(paths), _SYNCS_AT_ONCE)))))
         for name, key, staged in results:
-            line = _Line(result=name, key=key, files=tuple(quote(os.fsencode(each)) for each in staged.files))
+            files = tuple(quote(os.fsencode(each)) for each in staged.files)
+            line = _Line(result=name, key=key, files=files, source=staged.source)
             if name in self._results and (self.root / name).is_dir():
                 self._update(line, staged)
             else:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.errors import FailedPrecondition
 from cloudless.testing.package_files import wheel
 from cloudless.testing.waiting import until
 
@@ -154,3 +155,25 @@ def test_a_model_is_loaded_once_for_each_group_of_inputs(pool):
     Path("work.py").write_text("import sys\nprint('load', *sys.argv[1:], sep='\\n')\n")
     out, _ = pool.map(*SERVER, "-N", "50", "--", "python", "work.py", ":::", *map(str, range(200)))
     assert Counter(out.split()) == Counter(["load"] * 4 + list(map(str, range(200))))
+
+
+def test_keep_skips_no_records_of_a_block_that_has_grown(pool):
+    command = ("n", *SERVER, "--pipe", "-N", "2", "-k", "--results", "out")
+    Path("n").write_text("1\n2\n3\n")
+    pool.map(*command, "--", "paste -sd,")
+    assert pool.map(*command, "--keep", "--", "paste -sd+")[0] == "1,2\n3\n"
+    Path("n").write_text("1\n2\n3\n4\n5\n")
+    said = pool.map(*command, "--keep", "--", "paste -sd,", status=FailedPrecondition.exit_code)[1]
+    assert "block 2 has other records" in said
+    Path("n").write_text("1\n2\n")
+    assert "block-0000002 and later results are old" in pool.map(*command, "--", "paste -sd,")[1]
+
+
+def test_results_are_outdated_when_an_included_list_changes(pool):
+    pip = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(wheel(Path(".wheels"), "tool").parent.absolute())}
+    Path("requirements.txt").write_text("-r base.txt\n")
+    Path("base.txt").write_text("tool==1\n")
+    command = (*SERVER, "-r", "requirements.txt", "--results", "out", "--", "tool", ":::", "a")
+    pool.map(*command, env=pip)
+    Path("base.txt").write_text("tool==2\n")
+    assert "--overwrite" in pool.map(*command, env=pip, status=FailedPrecondition.exit_code)[1]

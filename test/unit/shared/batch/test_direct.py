@@ -14,7 +14,7 @@ from cloudless.batch.contents import Catalogue, Content, Extent
 from cloudless.batch.direct import Answer, Request
 from cloudless.batch.inbox import Inbox
 from cloudless.batch.relay import PARTS_AHEAD, Relay
-from cloudless.errors import ResourceExhausted
+from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.identity import pinned
 from cloudless.testing.waiting import until
 from cloudless.workflow.artifacts import PART_BYTES, Span
@@ -164,3 +164,16 @@ def test_a_full_coordinator_gets_room_from_what_was_sent_and_fails_only_without_
         assert relay.failure is None
     with relaying(Coordinators(0), tmp_path / "a", b"a") as (relay, span):
         until(lambda: relay.want(span, 0) or relay.failure)
+
+
+def test_a_file_that_has_changed_or_grown_keeps_no_other_from_the_coordinators(tmp_path):
+    catalogue, contents = Catalogue(), {name: content_of(tmp_path / name, name.encode()) for name in ("a", "b", "c")}
+    for content in contents.values():
+        catalogue.add(content)
+    (tmp_path / "a").write_bytes(b"x")
+    (tmp_path / "b").write_bytes(b"b" * 2 * PART_BYTES)
+    spans = [Span.supplied("g", (tmp_path / name).stat().st_size, each.digest) for name, each in contents.items()]
+    relay = Relay(coordinators := Coordinators(), catalogue)
+    with contextlib.closing(relay), pytest.raises(InvalidArgument, match="/a changed"):
+        relay.store(spans, told=int)
+    assert sorted(coordinators.parts.values()) == [b"b", b"c"]
