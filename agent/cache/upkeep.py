@@ -57,7 +57,9 @@ class CacheUpkeep:
 
     async def trim(self) -> int:
         """Returns the number of files that it has deleted."""
-        return await asyncio.to_thread(self.cache.trim) if self._root.exists() else 0
+        with contextlib.suppress(OSError):  # a failing disk must not stop the watch for pressure
+            return await asyncio.to_thread(self.cache.trim) if self._root.exists() else 0
+        return 0
 
     async def run(self) -> None:
         """Runs until cancelled."""

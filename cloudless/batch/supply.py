@@ -84,7 +84,7 @@ class Supply:
         FailedPrecondition for a file that they all wait for in vain."""
         if self._relay.failure is not None:
             raise self._relay.failure
-        if is_stuck and self._lacks_shared:
+        if is_stuck and self._lacks_shared and self.catalogue.find(self._lacks_shared) is None:
             changed = self.catalogue.changed([self._lacks_shared]) or "a file or package for all items"
             what = f"{changed} has changed since the batch began, and no node has it as it was"
             raise FailedPrecondition(what, reason="BatchEnded", remedy="repeat the command; it runs what is missing")

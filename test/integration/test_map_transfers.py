@@ -11,6 +11,7 @@ import urllib.request
 from collections import Counter
 from pathlib import Path
 
+import psutil
 import pytest
 
 from cloudless.errors import FailedPrecondition
@@ -42,6 +43,12 @@ def fetched(pool):
     with urllib.request.urlopen(f"http://{target}/metrics", timeout=30) as response:
         found = re.findall(r'cloudless_batch_fetched_bytes_total{source="(\w+)"} (\S+)', response.read().decode())
     return Counter({source: int(float(value)) for source, value in found})
+
+
+def listening(pool):
+    """Returns the ports that the node `server` has open on all addresses."""
+    sockets = psutil.Process(pool.fabric.pid("agent-server")).net_connections("tcp")
+    return {each.laddr.port for each in sockets if each.status == "LISTEN" and each.laddr.ip in ("::", "0.0.0.0")}
 
 
 def moved(pool, *arguments, **options):
@@ -104,7 +111,8 @@ def test_a_node_gets_a_model_from_another_that_has_it(pool):
     script = "wc -c <model.bin; [ {} = a ] || [ $CLOUDLESS_NODE = server ] || sleep 600"
     command = ("-l", "pair=yes", "--no-direct", "-j", "1", "--results", "out", "--", script, ":::", "a", "b", "c")
     pool.fabric.ctl("label", "node", "laptop", "pair=yes")
-    before = fetched(pool)
+    until(lambda: not pool.fabric.get("replicas"), timeout_s=120)
+    before, ports = fetched(pool), listening(pool)
     with pool.start(*command) as client:
         try:
             until(lambda: list(Path("out").glob("*/stdout")), timeout_s=120)
@@ -115,6 +123,7 @@ def test_a_node_gets_a_model_from_another_that_has_it(pool):
             for node in ("laptop", "server"):
                 pool.fabric.ctl("label", "node", node, "pair-")
     assert fetched(pool) - before == {"node": 20 * MB}
+    until(lambda: listening(pool) == ports, timeout_s=120)
 
 
 def test_ctrl_c_hands_the_inputs_over_and_after_a_kill_the_same_command_finishes(pool):

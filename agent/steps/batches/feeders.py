@@ -152,7 +152,7 @@ class Feeders:
         finally:
             del self._feeders[replica_id], self._watches[replica_id], self._directories[replica_id]
             await cancel_all(tasks)
-            with contextlib.closing(runner):
+            with contextlib.closing(runner), contextlib.closing(transfers):
                 if replica_id in self._drained:
                     self._drained.remove(replica_id)
                     await blocking(environment.keep, directory.root)

@@ -102,17 +102,18 @@ class Transfers(Artifacts):
 
     async def run(self) -> None:
         """Keeps the node's offer current, until cancelled."""
-        try:
-            await self._routes.refresh()
-            while True:
-                await asyncio.sleep(OFFER_S)
-                if self._server is not None:
-                    await self._routes.refresh()
-        finally:
-            self._routes.close()
+        await self._routes.refresh()
+        while True:
+            await asyncio.sleep(OFFER_S)
             if self._server is not None:
-                self._server.close()
-            self._threads.shutdown(wait=False, cancel_futures=True)
+                await self._routes.refresh()
+
+    def close(self) -> None:
+        """Call once nothing reads any more, because a read may open the port."""
+        self._routes.close()
+        if self._server is not None:
+            self._server.close()
+        self._threads.shutdown(wait=False, cancel_futures=True)
 
     async def read(self, span: Span, write: Callable[[bytes], object]) -> None:
         if not span.is_supplied:
