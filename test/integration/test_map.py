@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import json
 import os
+import re
 import signal
 import subprocess
 import zipfile
@@ -65,7 +66,7 @@ def test_a_script_runs_on_each_kind_of_node_with_its_modules_and_packages_and_od
     )
     pip = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": os.getcwd()}
     for node in sorted(NODES):
-        command = ("in/*", "--results", node, "-l", f"node={node}", "--", "python", "work.py", "{}")
+        command = ("in/*", "-n", "odd", "--results", node, "-l", f"node={node}", "--", "python", "work.py", "{}")
         pool.map(*command, env=pip)
         for name in ODD_NAMES:
             found = {each.name: each.read_text() for each in Path(node, "in", name).iterdir()}
@@ -75,8 +76,10 @@ def test_a_script_runs_on_each_kind_of_node_with_its_modules_and_packages_and_od
     assert "--overwrite" in pool.map(*command, status=FailedPrecondition.exit_code)[1]
     assert "1 of 7 items done" in pool.map("--overwrite", *command, env=pip)[1]
     assert Path(node, "in", ODD_NAMES[0], "a b.loud").read_text() == "CHANGED"
-    assert pool.fabric.get("workflows") == pool.fabric.get("runs") == []
-    until(lambda: "7 items of batches" in pool.laptop.agent("owner", "status").stdout)
+    assert pool.fabric.get("workflows", "-n", "odd") == pool.fabric.get("runs", "-n", "odd") == []
+    # Other tests have run items there too, so only the row of this namespace is known.
+    until(lambda: re.search(r"(?m)^odd .* 7$", pool.laptop.agent("owner", "status").stdout))
+    assert "items of batches" in pool.laptop.agent("owner", "status").stdout
 
 
 def test_a_failed_item_is_listed_and_a_checkpoint_follows_its_retry_to_another_node(pool):
