@@ -102,7 +102,7 @@ class Catalogue:
         return ""
 
     def _is_intact(self, content: Content) -> bool:
-        """Only a file that was touched or replaced during the batch is read again."""
+        """Returns whether the content still has its digest. It reads only files that were touched or replaced."""
         try:
             stamps = [(max(each.st_ctime_ns, each.st_mtime_ns), each.st_ino) for each in map(os.stat, content.paths)]
             is_same = [inode for _, inode in stamps] == self._inodes[content]

@@ -42,7 +42,7 @@ class Answer(enum.IntEnum):
 
 
 class Request(msgspec.Struct, frozen=True):
-    """It reads a part, or with `size` writes one. `node` is the name that the sender gives itself."""
+    """A request reads one part of an artifact, or with `size` writes one. `node` is the sender's unverified name."""
 
     name: str
     part: int
@@ -161,7 +161,7 @@ class Client:
         return self._ask(self._opened(), request, data)
 
     def close(self) -> None:
-        """Also ends the requests that other threads wait for."""
+        """Closes all connections, which fails the requests that other threads wait for."""
         self._is_closed = True
         for each in list(self._busy):
             _interrupt(each)

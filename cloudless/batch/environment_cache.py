@@ -47,7 +47,7 @@ class Entry(msgspec.Struct):
 
 
 def key_of(*parts: object) -> str:
-    """It also covers the variables that choose an index or a channel."""
+    """Returns the cache key for these values and for the variables that choose a package index or a channel."""
     settings = {name: value for name, value in os.environ.items() if name.startswith(("PIP_", "UV_", "CONDA_CHANNEL"))}
     return hashlib.sha256(repr((_FORMAT, parts, sorted(settings.items()))).encode()).hexdigest()[:32]
 

@@ -20,7 +20,7 @@ from cloudless.workflow.artifacts import Span
 
 
 class Inbox:
-    """With `is_durable`, a part is synced before its node is told, because its item must not run again."""
+    """Stores the parts of results in a directory. `is_durable` syncs each, for items that must not run again."""
 
     def __init__(self, directory: Path, *, is_durable: bool = False) -> None:
         self._directory, self._is_durable = directory.absolute(), is_durable

@@ -61,7 +61,7 @@ def digests(wanted: Requirements) -> list[str]:
 
 
 def _files_of(package: Path) -> Iterator[str]:
-    """Of a project's directory only the code counts, because inputs and results may lie there too."""
+    """Yields a package's archive, or only the code in its directory, where inputs and results may lie too."""
     if package.is_file():
         yield str(package)
     elif any((package / name).is_file() for name in ("pyproject.toml", "setup.py")):

@@ -44,8 +44,8 @@ class Scheduler(distributed.Scheduler):
         broadcast: bool = False,
         timeout: float = 2,
     ) -> list[Any]:
-        """Also keeps the data, as a task that returns it. Dask would cancel all that depends on it when its worker is
-        lost, and joblib scatters each large argument."""
+        """Sends data to workers, and keeps it as a task that returns it. Dask would otherwise cancel all that depends
+        on it when its worker is lost, and joblib scatters each large argument."""
         wait_s = max(timeout, _SCATTER_WAIT_S)
         for attempts_left in reversed(range(_SCATTER_ATTEMPTS)):
             try:

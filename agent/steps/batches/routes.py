@@ -217,7 +217,7 @@ class Routes:
         return [each for each in self._parties.values() if bool(each.offer.node) != is_client]
 
     async def _reached(self, *, is_client: bool, waits: bool) -> list[_Party]:
-        """Only a first dial is waited for, so a party that cannot be reached delays nothing after that."""
+        """Returns the connected clients or nodes. With `waits`, it waits for a party's first dial, but no later one."""
         parties = self._of(is_client=is_client)
         for party in parties:
             self._dial(party)

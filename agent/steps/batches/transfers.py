@@ -126,7 +126,7 @@ class Transfers(Artifacts):
                 await self._download(span, write, is_shared=is_shared)
 
     async def _read_cached(self, span: Span, write: Callable[[bytes], object]) -> bool:
-        """It checks the file first, so that a damaged one can still be fetched."""
+        """Writes the cached copy of a file, and returns whether there was an intact one. A damaged one is deleted."""
         if (file := await blocking(self._cache.open, self._namespace, span.digest)) is None:
             return False
         with file:
