@@ -41,10 +41,15 @@ class Host:
         assert done.returncode == status, done.stdout + done.stderr
         return done
 
-    def processes(self):
-        found = psutil.process_iter(["environ", "status"])
-        own = (each for each in found if (each.info["environ"] or {}).get("HOME") == str(self.user.home))
-        return {each for each in own if each.info["status"] != psutil.STATUS_ZOMBIE}
+    def processes(self, word=""):
+        # All is read in the listing, which skips a process that ends: the supervisors start short-lived ones.
+        return {
+            each
+            for each in psutil.process_iter(["environ", "status", "cmdline"])
+            if (each.info["environ"] or {}).get("HOME") == str(self.user.home)
+            and each.info["status"] != psutil.STATUS_ZOMBIE
+            and word in " ".join(each.info["cmdline"] or ())
+        }
 
     def open_ports(self):
         listed = subprocess.check_output([*self.net.enter(self.name), "ss", "-Hlntu"], text=True)
@@ -111,10 +116,10 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
 
     assert "not running" not in first.type("cloudless-agent owner status").stdout  # the one beside cloudlessctl
 
-    taken, agent = first.type("cloudlessctl join first --new-identity"), second.processes()
+    taken, agent = first.type("cloudlessctl join first --new-identity"), second.processes("agent.main")
     assert "node/first exists" in taken.stderr
     assert "with the line of `cloudlessctl join NAME`" in second.type(taken.stdout, status=1).stderr
-    assert any("agent.main" in " ".join(each.cmdline()) for each in agent & second.processes())
+    assert agent & second.processes()
 
     release_of_checkout(newer := second.user.directory / "newer", key)
     second.user.write(second.user.home / "token", of_another_fabric(line))
@@ -123,7 +128,7 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
     refusal = second.type(f"sh {newer}/install --role agent --user --join-token-file token", status=1).stderr
     assert ("belongs to another fabric" in refusal, current.resolve()) == (True, installed)
 
-    daemons = {each for each in first.processes() if "main" in " ".join(each.cmdline())}
+    daemons = first.processes("agent.main") | first.processes("bin/cloudless-coordinator")
     assert "recoveryKey" not in json.loads(first.type("cloudlessctl start -o json").stdout)
     assert len(daemons) == 2
     assert daemons <= first.processes(), "a repeat restarts nothing"
