@@ -2,6 +2,7 @@
 
 feeders    keeps one feeder for each such replica of the node
 feeder     asks for items, decides when each starts, and reports; it touches no file
+estimates  how long items and their transfers take, and how many to fetch ahead
 runner     runs items in a replica, with the transfers of their files
 transfers  reads files through the cache, and serves them to other nodes
 routes     chooses between the client, other nodes and the coordinators; it touches no file

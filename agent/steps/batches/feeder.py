@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import statistics
 from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
@@ -14,6 +13,7 @@ from typing import Final, NamedTuple, Protocol
 import msgspec
 import structlog
 
+from cloudless.agent.steps.batches.estimates import STALL_S, Cost, Estimates
 from cloudless.aio.backoff import Backoff
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.core.spec import BatchCommand
@@ -25,14 +25,10 @@ log = structlog.get_logger(__name__)
 
 RENEW_S: Final = 2.0  # also how soon it learns that another node has finished an item
 POLL_MS: Final = 5000
-AHEAD_S: Final = 1.0  # short items are fetched this far ahead, so that no slot waits, and an exchange carries several
-AHEAD_BYTES: Final = 8 * 2**20  # for each slot: their inputs and results, which another node might move sooner
-GATHER_S: Final = 0.05  # their results are stored together
+GATHER_S: Final = 0.05  # the results of short items are stored together
 REPORT_S: Final = 1.0  # and reported with the next request for items, or after this time
 CHECKPOINT_S: Final = 30.0
 TICK_S: Final = 0.5
-STALL_S: Final = 2.0  # once every slot has had its item for this long, those that were fetched ahead are returned
-_AHEAD_ITEMS_MAX: Final = 96  # for each slot
 _REMEMBERED_MAX: Final = 4096
 
 
@@ -114,15 +110,6 @@ class _Held:
     result: pb.ItemResult = field(default_factory=pb.ItemResult)
 
 
-class _Cost(NamedTuple):
-    """What the transfers of an item took, and how it ended."""
-
-    seconds: float
-    input_bytes: int
-    result_bytes: int
-    has_succeeded: bool
-
-
 @dataclass(eq=False)
 class Feeder:
     """Event loop only. `is_active`: the replica runs and is not frozen; `shortage`: why the node takes no items for
@@ -148,8 +135,7 @@ class Feeder:
         self._results: list[_Held] = []
         self._staging = self._asked = 0
         self._settled: OrderedDict[tuple[int, int], int] = OrderedDict()  # a late response may name them again
-        self._durations_s: deque[float] = deque(maxlen=9)
-        self._costs: deque[_Cost] = deque(maxlen=9)
+        self._estimates = Estimates()
         self._starved = self._must_renew = self._has_had_problem = False
         self._renew_s = self._report_s = 0.0
         self._to_exchange, self._to_poll, self._to_collect = asyncio.Event(), asyncio.Event(), asyncio.Event()
@@ -229,17 +215,9 @@ class Feeder:
         return held
 
     def _ahead(self) -> int:
-        if not self._costs or self.each.at_most_once or self._is_stalled():
+        if self.each.at_most_once or self._is_stalled():
             return 0
-        typical_s, slots = max(statistics.median(self._durations_s), 1e-4), self.slots()
-        # A broken node fails quickly, and would use up a retry of each item that it has fetched.
-        lead_s = AHEAD_S if any(each.has_succeeded for each in self._costs) else AHEAD_S / 4
-        lead_s += min(self._costs[-1].seconds, typical_s)
-        size_bytes = max(each.input_bytes + each.result_bytes for each in self._costs)
-        if typical_s > STALL_S / 2:  # they would be returned
-            return 0
-        limits = self.runner.ahead_max, slots * _AHEAD_ITEMS_MAX, slots * AHEAD_BYTES // (size_bytes + 1)
-        return min(int(slots * lead_s / typical_s), *limits)
+        return min(self._estimates.items_ahead(self.slots()), self.runner.ahead_max)
 
     def _is_stalled(self) -> bool:
         running = self._running.values()
@@ -323,7 +301,7 @@ class Feeder:
         if held.unwanted:
             self._forget([held])
         else:
-            self._durations_s.append(held.duration_s)
+            self._estimates.add_duration(held.duration_s)
             self._ended.append(held)
             self._to_collect.set()
         self._fill()
@@ -341,7 +319,7 @@ class Feeder:
             for held, found in zip(helds, await self.runner.collect([each.task for each in helds]), strict=True):
                 held.transfer_s += self._now_s() - held.started_s - held.duration_s
                 result_bytes = Span.parse(found.artifact).size if found.artifact else 0
-                self._costs.append(_Cost(held.transfer_s, held.task.item.size, result_bytes, found.status == 0))
+                self._estimates.add_cost(Cost(held.transfer_s, held.task.item.size, result_bytes, found.status == 0))
                 held.checkpoint = found.checkpoint or held.checkpoint
                 outcome, code, message = self._verdict(held, found)
                 message += f"; its checkpoint was not stored: {found.unsaved[:200]}" if found.unsaved else ""
@@ -465,13 +443,11 @@ class Feeder:
             await self._to_poll.wait()
             self._to_poll.clear()
             # Until a result is delivered, the node does not know how long a copy would take.
-            if not (self._starved and self._wanted() > self._ahead()) or (self._durations_s and not self._costs):
+            if not (self._starved and self._wanted() > self._ahead()) or self._estimates.awaits_first_cost:
                 continue
             request = pb.ExchangeItemsRequest(replica_id=self.replica_id, limit=1, wait_ms=POLL_MS)
-            if self._costs and self._staging + len(self._running) < self.slots():
-                request.typical_ms = max(1, round(statistics.median(self._durations_s) * 1000))
-                request.transfer_ms = round(statistics.fmean(each.seconds for each in self._costs) * 1000)
-                request.typical_bytes = round(statistics.fmean(each.input_bytes for each in self._costs))
+            if self._staging + len(self._running) < self.slots() and (typical := self._estimates.typical()):
+                request.typical_ms, request.transfer_ms, request.typical_bytes = typical
             self._asked += 1
             try:
                 items = (await self.exchange(request)).items
