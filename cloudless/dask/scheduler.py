@@ -8,8 +8,11 @@ from typing import Any, Final
 import distributed
 from dask.task_spec import DataNode, Task
 from distributed.comm.core import CommClosedError
+from distributed.http.utils import get_handlers
 from distributed.protocol.serialize import Serialized, merge_and_deserialize
 from distributed.versions import get_versions
+from tornado import web
+from tornado.httputil import HTTPServerRequest
 
 _AHEAD_S: Final = 0.5
 _AHEAD_MAX: Final = 64
@@ -22,9 +25,32 @@ def saturation(duration_s: float, *, configured: float) -> float:
     return max(configured, min(_AHEAD_MAX, _AHEAD_S // max(duration_s, 1e-3))) if duration_s >= 0 else configured
 
 
+class _DashboardLoader(web.Application):
+    """Adds the dashboard's pages when the first is requested, because importing Bokeh delays a cluster's start."""
+
+    def __init__(self, scheduler: distributed.Scheduler) -> None:
+        super().__init__()
+        self._scheduler, self._has_loaded = scheduler, False
+
+    def find_handler(self, request: HTTPServerRequest, **options: Any) -> Any:
+        """Finds nothing. Dask then asks the applications that come after this one."""
+        if not self._has_loaded:
+            self._has_loaded, scheduler = True, self._scheduler
+            try:
+                from distributed.dashboard.scheduler import connect
+            except ImportError:
+                routes = get_handlers(scheduler, ["distributed.http.scheduler.missing_bokeh"])
+                scheduler.http_application.add_application(web.Application(routes))
+            else:
+                connect(scheduler.http_application, scheduler.http_server, scheduler, prefix="/")
+        return None
+
+
 class Scheduler(distributed.Scheduler):
-    def __init__(self, **options: Any) -> None:
-        super().__init__(**options)
+    def __init__(self, *, dashboard: bool, **options: Any) -> None:
+        super().__init__(dashboard=False, **options)
+        if dashboard:
+            self.http_application.add_application(_DashboardLoader(self))
         self._configured_saturation = self.WORKER_SATURATION
 
     def stimulus_queue_slots_maybe_opened(self, *, stimulus_id: str) -> None:
