@@ -33,8 +33,8 @@ name; commands that change them require the full name.
 | 129, 143 | terminated by SIGHUP, SIGTERM |
 
 `exec` exits with the remote program's status: 127 if the program is not found, 126 if it is not executable. It forwards
-the first SIGINT or SIGTERM to that program. Other commands shut down gracefully within two seconds of a signal, and
-exit immediately on a second signal.
+the first SIGINT or SIGTERM to that program. After a first SIGINT, `map` sends its remaining inputs. Otherwise commands
+shut down gracefully within two seconds of a signal, and exit immediately on a second signal.
 
 Errors go to stderr as `error: cause` and `hint: next step`. An empty name or value, such as an unset variable in a
 script, is an error. Output to files and pipes is UTF-8 in every locale.

@@ -101,6 +101,12 @@ class MapSummary:
     def pending(self) -> int:
         return self.total - self.earlier - self.succeeded - len(self.failed)
 
+    @property
+    def outlook(self) -> str:
+        """Says what the batch does once its client has left."""
+        extent = "only as far as nodes have its files" if self.needs_client else "in the fabric"
+        return f"{self.batch} goes on {extent}"
+
 
 class Observer:
     """Its methods are called in the thread that runs the batch."""

@@ -8,6 +8,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
+from concurrent.futures import CancelledError
 from typing import Final
 
 from cloudless.api import rpc
@@ -101,6 +102,8 @@ class Supply:
                 self._offer(wait_ms=_WAIT_MS)
             except CloudlessError:
                 self._is_closed.wait(_RETRY_S)
+            except CancelledError:  # with the task of an asynchronous client
+                return
             except Exception:  # after the batch, the caller may close its connection under this call
                 if not self._is_closed.is_set():
                     raise

@@ -98,7 +98,7 @@ class AsyncClient(Connection):
         """Runs the command for each input on the fabric's nodes, as `cloudlessctl map` does. A `Path` is a file, and a
         `str` plain text. A tuple has the values of `{1}`, `{2}` and so on, as from `itertools.product`. `on_result`
         gets each item as it ends, in the thread that does the work. A failed item is no error: check the summary.
-        After an interruption the batch goes on, and the same call collects it."""
+        After an interruption the batch goes on as far as nodes have its files, and the same call finishes it."""
         space = namespace or self.namespace
         return await self._transport.run_blocking(
             lambda send: _batches.run(send, space, inputs, command, results, options, on_result)

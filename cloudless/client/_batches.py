@@ -7,6 +7,7 @@ import logging
 import numbers
 import os
 from collections.abc import Callable, Collection, Iterable, Sequence
+from concurrent.futures import CancelledError
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,10 @@ log = logging.getLogger("cloudless.map")
 class _Calls(Observer):
     def __init__(self, on_result: Callable[[MapResult], object] | None) -> None:
         self._on_result = on_result
+        self.summary: MapSummary | None = None
+
+    def activity(self, summary: MapSummary | None, text: str) -> None:
+        self.summary = summary or self.summary
 
     def note(self, text: str) -> None:
         log.log(logging.WARNING if text.startswith(("warning:", "note:")) else logging.INFO, "%s", text)
@@ -76,5 +81,10 @@ def run(
         options = dataclasses.replace(options, form=options.form or value_lists.LIST)
     else:
         given = list(map(_checked, listed))
-    directory = None if results is None else Path(results)
-    return batch.run(send, namespace, given, command, results=directory, options=options, observer=_Calls(on_result))
+    directory, calls = None if results is None else Path(results), _Calls(on_result)
+    try:
+        return batch.run(send, namespace, given, command, results=directory, options=options, observer=calls)
+    except (KeyboardInterrupt, SystemExit, CancelledError):
+        if calls.summary is not None and calls.summary.needs_client:
+            calls.note(f"warning: {calls.summary.outlook}; the same call sends what is missing")
+        raise

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import hashlib
 import json
 import os
 import re
 import signal
+import subprocess
 import urllib.request
 from collections import Counter
 from pathlib import Path
@@ -14,6 +17,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from cloudless.client import AsyncClient, MapOptions
+from cloudless.ctl.terminal import signals
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.package_files import wheel
 from cloudless.testing.waiting import until
@@ -127,21 +132,54 @@ def test_a_node_gets_a_model_from_another_that_has_it(pool):
 
 
 def test_ctrl_c_hands_the_inputs_over_and_after_a_kill_the_same_command_finishes(pool):
-    inputs(12, MB)
+    inputs(24, MB)
     command = ("in/*", *SERVER, "-j", "1", "--at-most-once", "--results", "out", "--", "sleep 0.3; cp {} copy")
 
-    def interrupt(how, *, done):
+    def interrupt(how):
+        """The coordinator does not answer for a while, which stands for large inputs or a slow link."""
+        done, coordinator = len(list(Path("out").glob("in/*"))) + 2, psutil.Process(pool.fabric.pid("coordinator"))
         with pool.start(*command) as client:
             until(lambda: len(list(Path("out").glob("in/*"))) >= done, timeout_s=120)
-            client.send_signal(how)
-            return client.stderr.read()
+            coordinator.suspend()
+            try:
+                client.send_signal(how)
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    client.wait(2 * signals.GRACE_S)
+            finally:
+                coordinator.resume()
+            return client.stderr.read(), client.wait()
 
-    interrupt(signal.SIGKILL, done=1)
-    assert "goes on in the fabric" in interrupt(signal.SIGINT, done=len(os.listdir("out/in")) + 2)
+    interrupt(signal.SIGKILL)
+    said, status = interrupt(signal.SIGTERM)
+    assert ("goes on only as far as nodes have its files" in said, status) == (True, 143)
+    said, status = interrupt(signal.SIGINT)
+    assert ("goes on in the fabric" in said, status) == (True, 130)
     until(lambda: {each["phase"] for each in pool.fabric.get("runs")} == {"Succeeded"}, timeout_s=120)
     assert moved(pool, *command)[0]["sentDirectly"] == 0
-    assert are_copies(12)
+    assert are_copies(24)
     assert pool.fabric.get("workflows") == []
+
+
+def test_a_cancelled_call_says_that_its_batch_lacks_files(pool, caplog):
+    inputs(4, MB)
+    options = MapOptions(node_selector={"node": "server"}, jobs=1)
+
+    async def run(*, cancels):
+        async with AsyncClient.from_context(config_file=pool.fabric.context_file) as client:
+            loop, task = asyncio.get_running_loop(), asyncio.current_task()
+            return await client.map(
+                sorted(Path("in").iterdir()),
+                ["sleep 0.5; cp {} copy"],
+                results=Path("out"),
+                options=options,
+                on_result=lambda _: cancels and loop.call_soon_threadsafe(task.cancel),
+            )
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(run(cancels=True))
+    assert "goes on only as far as nodes have its files" in caplog.text
+    assert not asyncio.run(run(cancels=False)).failed
+    assert are_copies(4)
 
 
 def test_an_input_that_changes_before_a_node_has_it_fails_alone(pool):

@@ -20,6 +20,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.map import grammar, reading, request
 from cloudless.ctl.commands.map.display import Display
 from cloudless.ctl.output import formats
+from cloudless.ctl.terminal import signals, terminal
 from cloudless.wording import listed
 from cloudless.workflow import batches
 
@@ -261,6 +262,8 @@ def _run(
     display = Display(app, keeps=output != "table")
     with contextlib.ExitStack() as stack:
         stack.callback(display.clear)
+        stack.enter_context(terminal.on_signals(display.defer_interrupt))
+        stack.enter_context(signals.restoring(display.detached))
         observer: Observer = display
         if output == "table" and (keeps_order or tags):
             show = lambda data: display.result(MapResult("", stdout=data))  # noqa: E731

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import sys
 from collections import deque
 from typing import Any, Final
@@ -61,14 +62,23 @@ class Display(Observer):
         self._started_ms = self._logged_ms = app.clock.monotonic_ms()
         self._samples: deque[tuple[int, int]] = deque()  # the time, and the items that had ended
         self._kept: list[MapResult] = []
-        self._has_named_logs = False
+        self._has_named_logs = self._must_interrupt = self._has_detached = False
         self.summary: MapSummary | None = None
 
     def note(self, text: str) -> None:
         self._progress.clear()
         self._app.note(text)
 
+    def defer_interrupt(self, number: int) -> bool:
+        """Takes a Ctrl-C if the batch has files to hand over, and returns whether it did. `activity` then raises the
+        interrupt. The usual handler would end the program before large files are sent, and may leave gRPC unusable."""
+        self._must_interrupt = number == signal.SIGINT and self.summary is not None and self.summary.needs_client
+        return self._must_interrupt
+
     def activity(self, summary: MapSummary | None, text: str) -> None:
+        if self._must_interrupt:
+            self._must_interrupt = False
+            raise KeyboardInterrupt
         self.summary, now_ms = summary or self.summary, self._app.clock.monotonic_ms()
         if summary is not None:
             self._name_logs(summary)
@@ -135,10 +145,11 @@ class Display(Observer):
             self.note(f"hint: {summary.hint}")
 
     def detached(self) -> None:
-        if (summary := self.summary) is not None and summary.is_submitted and not summary.halted:
-            goes_on = "goes on only as far as nodes have its files" if summary.needs_client else "goes on in the fabric"
+        summary = self.summary
+        if summary is not None and summary.is_submitted and not summary.halted and not self._has_detached:
+            self._has_detached = True
             self.note(
-                f"{summary.batch} {goes_on}. The same command collects its results and sends what is "
+                f"{summary.outlook}. The same command collects its results and sends what is "
                 f"missing; `cloudlessctl map --cancel {summary.batch}` ends it."
             )
 
