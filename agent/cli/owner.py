@@ -174,6 +174,9 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
     _make_folder(path)
     floor_before = _floor_percent(config)
     terms = terms_file.write_terms(config.owner, path, stated)
+    if config.data_dir.exists() and config.data_dir.stat().st_uid not in (0, path.stat().st_uid):
+        warning = f"the agent runs as another user, and ignores these terms until it may read {path}"
+        sys.stderr.write(f"{PROGRAM}: warning: {warning}\n")
     if floor_before and given.set_power and not given.set_battery_floor_percent and not _floor_percent(config):
         warning = f"--power also ends the default battery floor; to keep it, add --battery-floor-percent {floor_before}"
         sys.stderr.write(f"{PROGRAM}: warning: {warning}\n")

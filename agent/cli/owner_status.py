@@ -32,7 +32,8 @@ def document(ledger: Ledger, state: dict[str, Any]) -> dict[str, Any]:
 
 
 def warnings(state: dict[str, Any]) -> list[str]:
-    return [str(text) for text in (state.get("warning"), *state.get("shortcomings", ())) if text]
+    ignored = f"the agent keeps its last valid terms: {state['problem']}" if state.get("problem") else ""
+    return [str(text) for text in (ignored, state.get("warning"), *state.get("shortcomings", ())) if text]
 
 
 def total(ledger: Ledger) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import json
+import os
 import re
 import zoneinfo
 from collections.abc import Mapping
@@ -21,7 +22,7 @@ from cloudless.agent.core.owner import Terms, validated
 from cloudless.config import AgentConfig, OwnerConfig, OwnerTermsConfig, leaves, overlaid
 from cloudless.config.files import read_file
 from cloudless.errors import InvalidArgument
-from cloudless.host.files import write_private
+from cloudless.host.files import write_atomic, write_private
 
 _SIZE_MAX: Final = 64 * 1024
 _HEADER: Final = "# What the owner of this device allows; written by `cloudless-agent owner`. Keys: see its --help.\n"
@@ -105,7 +106,7 @@ def read_pause(path: Path) -> Pause | None:
 def write_pause(path: Path, *, until_ms: int | None) -> None:
     """Pauses from now on. Raises OSError."""
     text = "" if until_ms is None else datetime.fromtimestamp(until_ms / 1000, UTC).isoformat(timespec="seconds") + "\n"
-    write_private(path, text.encode())
+    _write(path, text.encode())
 
 
 def stated_in(path: Path) -> dict[str, Any]:
@@ -132,8 +133,15 @@ def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, Any]) ->
         ) from None
     finally:
         trial.unlink(missing_ok=True)
-    write_private(path, data)
+    _write(path, data)
     return found
+
+
+def _write(path: Path, data: bytes) -> None:
+    """Root gives the file to the owner of its directory, because that user's agent could not read it otherwise."""
+    directory = path.parent.stat()
+    is_foreign = os.geteuid() == 0 and directory.st_uid != 0
+    write_atomic(path, data, durable=True, owner=(directory.st_uid, directory.st_gid) if is_foreign else None)
 
 
 def _plain(value: Any) -> Any:

@@ -94,9 +94,11 @@ def write_private(path: Path, data: bytes) -> None:
     write_atomic(path, data, durable=True)
 
 
-def write_atomic(path: Path, data: bytes, *, mode: int = PRIVATE_FILE, durable: bool = False) -> None:
+def write_atomic(
+    path: Path, data: bytes, *, mode: int = PRIVATE_FILE, durable: bool = False, owner: tuple[int, int] | None = None
+) -> None:
     """Replaces the file's content, so that a reader sees the old or the new bytes. Follows no link at `path`. Unless
-    `durable`, a power cut may leave the file empty. Raises OSError."""
+    `durable`, a power cut may leave the file empty. `owner` has a user id and a group id. Raises OSError."""
     temporary = path.with_name(f".{path.name}.{os.urandom(8).hex()}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL  # fails for a link
     try:
@@ -111,6 +113,8 @@ def write_atomic(path: Path, data: bytes, *, mode: int = PRIVATE_FILE, durable: 
                 left = left[file.write(left) :]
             if mode != PRIVATE_FILE:
                 portable.set_mode(descriptor, mode)
+            if owner is not None:
+                os.fchown(descriptor, *owner)
             if durable:
                 os.fsync(descriptor)
         _replace(temporary, path)

@@ -517,6 +517,24 @@ def run(tmp_path: Path, capsys: pytest.CaptureFixture[str]):
     return call
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_what_root_writes_for_a_users_agent_belongs_to_that_user(run, tmp_path):
+    (directory := tmp_path / "agent").mkdir()
+    os.chown(directory, 4321, 4322)
+    assert run("set", "--namespaces", "mine")[::2] == run("pause", "--for", "1h")[::2] == (0, "")
+    for status in map(os.stat, (directory / "owner.yaml", directory / "owner.pause")):
+        assert (status.st_uid, status.st_gid, status.st_mode & 0o777) == (4321, 4322, 0o600)
+    assert "ignores these terms" in run("set", "--namespaces", "mine", f"--owner-file={tmp_path / 'roots.yaml'}")[2]
+
+
+@pytest.mark.parametrize("command", ["show", "status"])
+def test_terms_that_only_the_agent_cannot_read_are_reported(run, tmp_path, command):
+    state = {"pid": os.getpid(), "accepting": True, "sinceMs": 0, "problem": "owner.yaml: Permission denied"}
+    (tmp_path / "agent").mkdir()
+    (tmp_path / "agent" / STATE_FILE).write_text(json.dumps(state))
+    assert "keeps its last valid terms: owner.yaml: Permission denied" in run(command)[1]
+
+
 def test_set_warns_that_a_size_of_zero_is_the_default(run) -> None:
     code, _, err = run("set", "--disk", "0", "--object-disk", "1Gi")
     assert (code, err.count("warning"), "--allow-volumes false" in err) == (0, 1, True)
