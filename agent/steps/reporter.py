@@ -35,6 +35,7 @@ from cloudless.observe import redaction
 from cloudless.observe.replica_text import ReplicaMask
 from cloudless.s3.endpoint import S3Location
 from cloudless.workflow import step_jobs
+from cloudless.workflow.batches import Item
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T")
@@ -109,18 +110,22 @@ class StepReporter:
             await self.call("ReportStepResult", pb.ReportStepResultRequest(replica_id=replica_id, status=status))
             raise
 
-    async def read_object(self, assignment: Assignment, key: str, directory: Path, path: Sequence[str]) -> None:
-        """Copies an object of a warm replica's bucket to a path below its directory. Raises InvalidArgument."""
+    async def read_object(self, assignment: Assignment, item: Item, directory: Path, path: Sequence[str]) -> None:
+        """Copies an item's object to a path below its warm replica's directory. Raises InvalidArgument."""
         if (bucket := assignment.spec.bucket) is None:
             raise InvalidArgument("the input is an object, but the job names no bucket", reason="BadInput")
 
         async def once() -> None:
             location = await self._location(REPLICA_KEY_PREFIX + assignment.replica_id, bucket.name, "")
-            await self._transfers.do("object", location, {"key": key, "directory": str(directory), "path": path})
+            order = {"key": item.object, "etag": item.etag, "directory": str(directory), "path": path}
+            await self._transfers.do("object", location, order)
 
         try:
             await _retried(once, tries=UPLOAD_TRIES)
         except CloudlessError as error:
+            if error.reason == "PreconditionFailed":
+                what = "its object changed before a node had it; repeat the command"
+                raise InvalidArgument(what, reason="InputChanged") from None
             raise InvalidArgument(f"cannot read its object: {error.message}", reason="InputUnreadable") from None
 
     async def run(self, replicas: Replicas) -> None:

@@ -31,7 +31,9 @@ def _do(order: dict[str, Any], data: Sequence[bytes]) -> None:
             for name, file in output_files(Path(order["directory"])) if order["directory"] else ():
                 bucket.upload(name, iter(partial(file.read, PART_BYTES), b""))
         elif order["verb"] == "object":
-            downloads.write(order["directory"], order["path"], bucket.download(order["key"]), mode=0o666)
+            # The client records the result under the version that it has listed.
+            pieces = bucket.download(order["key"], **({"IfMatch": order["etag"]} if order.get("etag") else {}))
+            downloads.write(order["directory"], order["path"], pieces, mode=0o666)
         else:
             downloads.place(bucket, downloads.StepInputs(**order["inputs"]))
 

@@ -16,6 +16,7 @@ from cloudless.agent.state.status import StatusReports
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import ResourceAmounts
+from cloudless.workflow.batches import Item
 
 if TYPE_CHECKING:
     from cloudless.agent.steps.batches.feeders import Feeders
@@ -44,7 +45,7 @@ class WarmReplicas:
     call: Callable[[str, str, Any], Awaitable[Any]]
     lent: Callable[[], ResourceAmounts]
     on_done: Callable[[str], None]
-    read_object: Callable[[Assignment, str, Path, Sequence[str]], Awaitable[None]]
+    read_object: Callable[[Assignment, Item, Path, Sequence[str]], Awaitable[None]]
     gauges: Callable[[], Gauges]
     evict: Callable[[str, str], object]
     sharing: Callable[[], Sharing]

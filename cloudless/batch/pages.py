@@ -86,6 +86,7 @@ def submit(remote: Remote, supply: Supply, page: Sequence[Planned], activity: Ca
             each.item.number,
             each.key,
             object=each.item.stored.key if each.item.stored else "",
+            etag=each.item.stored.version if each.item.stored else "",
             rows=each.item.rows,
             stdin=str(spans[each.item.block]) if each.item.block else "",
             tree=str(spans[_identity(each.own.tree)]) if each.own.tree else "",
@@ -111,6 +112,7 @@ def page_length(planned: Iterator[Planned], *, on_demand: bool) -> int:
     for each in planned:
         item, tree = each.item, each.own.tree
         text_bytes += len(msgspec.json.encode((item.text, item.rows))) * (2 if item.stored else 1) + 45
+        text_bytes += len(msgspec.json.encode({"e": item.stored.version})) if item.stored else 0
         text_bytes += _SPAN_BYTES * (bool(tree) + bool(item.block))
         file_bytes += each.size_bytes
         is_full = text_bytes > runs.PAGE_TEXT_BYTES_MAX or file_bytes > file_bytes_max

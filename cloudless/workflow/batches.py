@@ -41,6 +41,7 @@ class Item(msgspec.Struct, frozen=True, omit_defaults=True):
     stdin: str = msgspec.field(name="i", default="")  # the span with its standard input
     tree: str = msgspec.field(name="t", default="")  # the span with a tar archive of its own files, in gzip
     size: int = msgspec.field(name="s", default=0)  # of its files and its standard input, in bytes
+    etag: str = msgspec.field(name="e", default="")  # that `object` had when it was listed
 
     @property
     def has_files(self) -> bool:

@@ -270,6 +270,15 @@ def test_the_objects_below_a_prefix_are_inputs(pool):
         "out/2024/x/c/stdout": "16000",
     }
 
+    command = ("s3://photos/2024-old", "-l", "late=yes", "--results", "late", "--", "cat {}")
+    pool.map("--detach", *command)
+    pool.fabric.ctl("bucket", "cp", "out/2024/x/c/stdout", "s3://photos/2024-old/d")
+    pool.fabric.ctl("label", "node", "server", "late=yes")
+    until(lambda: {each["phase"] for each in pool.fabric.get("runs")} <= {"Succeeded", "Failed"}, timeout_s=120)
+    pool.fabric.ctl("bucket", "cp", "content", "s3://photos/2024-old/d")  # as it was listed
+    pool.map(*command)
+    assert Path("late/2024-old/d/stdout").read_text() == Path("content").read_text()
+
 
 @pytest.mark.soak
 def test_an_image_that_no_node_can_get_ends_the_batch_with_the_cause(pool):

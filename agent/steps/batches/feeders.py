@@ -48,7 +48,7 @@ class Feeders:
     lent: Callable[[], ResourceAmounts]
     is_active: Callable[[str], bool]
     on_done: Callable[[str], None]  # gets the namespace of each item that succeeds
-    read_object: Callable[[Assignment, str, Path, Sequence[str]], Awaitable[None]]
+    read_object: Callable[[Assignment, batches.Item, Path, Sequence[str]], Awaitable[None]]
     gauges: Gauges
     sharing: Sharing
     evict: Callable[[str, str], object]  # gets a replica and the cause

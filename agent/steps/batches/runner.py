@@ -29,8 +29,8 @@ _RETRY_S: Final = 5.0
 _FILES_AT_ONCE: Final = 8
 _TICK_S: Final = 0.01  # of the clock that dates files: a change within the tick in which a file was made may not show
 
-ReadObject: TypeAlias = Callable[[str, Path, Sequence[str]], Awaitable[None]]
-"""Copies an object of the replica's bucket to a path below a directory. Raises InvalidArgument."""
+ReadObject: TypeAlias = Callable[[batches.Item, Path, Sequence[str]], Awaitable[None]]
+"""Copies an item's object from the replica's bucket to a path below a directory. Raises InvalidArgument."""
 
 
 class ShellRunner:
@@ -155,7 +155,7 @@ class ShellRunner:
             if item.file:
                 await self._download(item.file, task, OWN, INPUT)
             elif item.object:
-                await self._read_object(item.object, directory.path, (name_of(task), OWN, INPUT))
+                await self._read_object(item, directory.path, (name_of(task), OWN, INPUT))
             if item.file or item.object:
                 entries = await blocking(directory.index_input, task, entries)
             await blocking(directory.add_own, task, entries)
