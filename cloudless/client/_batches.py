@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import inspect
 import logging
 import numbers
 import os
@@ -32,8 +33,14 @@ class _Calls(Observer):
         log.log(logging.WARNING if text.startswith(("warning:", "note:")) else logging.INFO, "%s", text)
 
     def result(self, result: MapResult) -> None:
-        if self._on_result is not None:
-            self._on_result(result)
+        if self._on_result is not None and inspect.iscoroutine(returned := self._on_result(result)):
+            returned.close()
+            raise _not_awaited()
+
+
+def _not_awaited() -> InvalidArgument:
+    remedy = "pass a plain function, which can reach the event loop with loop.call_soon_threadsafe"
+    return InvalidArgument("on_result is called in a thread and is not awaited", remedy=remedy)
 
 
 def _checked(value: object) -> str | Path:
@@ -73,6 +80,8 @@ def run(
         raise InvalidArgument("inputs and command are lists", remedy='write a shell script as ["gzip < {} | wc -c"]')
     if results is None and on_result is None:
         raise InvalidArgument("the outputs of the batch would be lost", remedy="pass results, on_result, or both")
+    if inspect.iscoroutinefunction(on_result):
+        raise _not_awaited()
     listed, options = list(inputs), options or MapOptions()
     given: list[Given]
     if any(isinstance(each, tuple | list) for each in listed):

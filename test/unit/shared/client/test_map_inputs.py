@@ -43,3 +43,14 @@ def test_values_that_have_a_text_keep_it(mapped):
 def test_an_entry_of_a_directory_is_its_file(mapped, tmp_path):
     (tmp_path / "a").touch()
     assert mapped(os.scandir(tmp_path)) == [tmp_path / "a"]
+
+
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_a_callback_that_would_never_be_awaited_is_refused(monkeypatch, is_wrapped):
+    async def take(result):
+        pass
+
+    monkeypatch.setattr(batch, "run", lambda *_, observer, **__: is_wrapped and observer.result(None))
+    monkeypatch.setattr(Context, "credentials", lambda _: None)
+    with Client(Context("test", ("127.0.0.1:1",))) as client, pytest.raises(InvalidArgument, match="not awaited"):
+        client.map(["a"], ["echo"], on_result=(lambda result: take(result)) if is_wrapped else take)
