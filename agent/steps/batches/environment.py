@@ -99,6 +99,8 @@ class Environment:
         """Moves what no item has changed to the cache, with its compiled modules. It blocks. Call it only once the
         replica has no processes."""
         for name, (key, sealed_ns) in self._sealed.items():
+            if name == PROGRAMS and self._own_python:  # they contain their path, which is new for each process
+                continue
             with contextlib.suppress(OSError), entered(root, name) as top:
                 if self._kept and (size_bytes := _size_if_unchanged(top, sealed_ns)):
                     os.fchmod(top, 0o755)  # only root may move a directory that is read-only

@@ -489,3 +489,19 @@ def test_an_environment_goes_unpacked_to_the_next_batch_of_its_namespace_unless_
     assert (directory / "__pycache__/tool.pyc").exists() == is_kept
     assert [each.read_text().count("\n") for each in directory.glob("*.py")] == [2]
     assert directory.stat().st_mode & 0o222 == 0
+
+
+@pytest.mark.parametrize("is_process", [False, True])
+def test_programs_are_kept_unpacked_only_where_their_path_stays(tmp_path, is_process):
+    conda_package(CHANNEL, "show", {"bin/show": ""})
+    conda_file("show")
+    batch, allowance = Batch(OLD, versions="Python 3.11.2, glibc 2.36"), Allowance(2**30)
+    cache = ContentCache(
+        tmp_path / "kept", fabric="", allowance=lambda: allowance, spare_bytes=lambda: 2**30, now_s=time.time
+    )
+    (root := tmp_path / "replica").mkdir()
+    environment = Environment(batch.each, platform=OLD, own_python=is_process, seen_at="/b", kept=(cache, "a"))
+    with opened(root, os.O_RDONLY) as descriptor:
+        asyncio.run(environment.install(descriptor, Artifacts("r", batch._use)))
+        environment.keep(descriptor)
+    assert len(list(tmp_path.glob("kept/*/*/bin/show"))) == (0 if is_process else 1)
