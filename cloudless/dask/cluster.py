@@ -88,7 +88,7 @@ class Cluster(DaskCluster):
             self._remote,
             self._supply,
             connect=lambda address, start: self._on_loop(self._connect(address, start)),
-            retire=lambda left: self._on_loop(self.scheduler.retire_workers(target=left, close_workers=True)),
+            retire=lambda left: self._on_loop(self.scheduler.retire_down_to(left)),
             note=self._note,
         )
         self._pool.limit = limit

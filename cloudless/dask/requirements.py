@@ -9,7 +9,7 @@ import re
 import sys
 import tomllib
 import warnings
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from importlib import metadata
 from pathlib import Path
 from typing import Final
@@ -22,6 +22,7 @@ from cloudless.batch.model import MapOptions
 from cloudless.dask.project import Project
 
 SERIES: Final = f"{sys.version_info.major}.{sys.version_info.minor}"
+_TOP_LEVEL: Final = re.compile(r"^(\w+)(?:/|\s*$|(?:\.[\w-]+)?\.(?:py|so|pyd),)", re.MULTILINE)
 _LINUX: Final = {"os_name": "posix", "platform_system": "Linux", "sys_platform": "linux"}
 
 
@@ -32,7 +33,7 @@ def requirements_of(project: Project, options: MapOptions, more: Sequence[str] =
     listed = next(filter(Path.is_file, map(Path, ("requirements.txt", "pyproject.toml"))), None)
     if listed and project.script is None and options.requirements is None:
         stated = packages.requirements_of(None, dataclasses.replace(options, requirements=listed)) or stated
-    providers = metadata.packages_distributions() if options.requirements is not False else {}
+    providers = _providers(project.imports) if options.requirements is not False else {}
     imported = [name for module in sorted(project.imports) for name in providers.get(module, ())]
     lines = _pinned(["distributed", *more, *_lines_of(stated), *imported])
     return stated._replace(
@@ -59,11 +60,23 @@ def drop_foreign_warning_filters(wanted: packages.Requirements) -> None:
     names = {canonicalize_name(re.split(r"[^\w.-]", each)[0]) for each in wanted.listed}
     if "scikit-learn" not in names:
         return
-    providers = metadata.packages_distributions()
+    providers = _providers({each[2].__module__.partition(".")[0] for each in warnings.filters})
     for each in list(warnings.filters):
         owners = providers.get(each[2].__module__.partition(".")[0], ())
         if owners and names.isdisjoint(map(canonicalize_name, owners)):
             warnings.filters.remove(each)  # type: ignore[attr-defined]
+
+
+def _providers(modules: Collection[str]) -> dict[str, list[str]]:
+    """Returns the installed distributions that have each of these top-level modules.
+
+    `metadata.packages_distributions` has the same answer, but checks every installed file, which takes seconds."""
+    found: dict[str, list[str]] = {}
+    for each in metadata.distributions():
+        listed = each.read_text("top_level.txt") or each.read_text("RECORD") or ""
+        for module in set(_TOP_LEVEL.findall(listed)).intersection(modules):
+            found.setdefault(module, []).append(each.name)
+    return found
 
 
 def _lines_of(stated: packages.Requirements) -> Iterator[str]:

@@ -85,6 +85,11 @@ class Scheduler(distributed.Scheduler):
                 task.run_spec, task.priority = _returning(key, data[key]), (0, 0, 0)
         return keys
 
+    async def retire_down_to(self, count: int) -> None:
+        """Ends idle workers. One stays while there are results, where Dask would warn at each attempt to end it."""
+        has_results = any(worker.has_what for worker in self.workers.values())
+        await self.retire_workers(target=max(count, int(has_results)), close_workers=True)
+
     async def add_worker(self, comm: Any, *, versions: dict[str, Any], **others: Any) -> None:
         """Spares clients a warning about packages that their project does not use, and about Python's patch level."""
         own = get_versions()["packages"]

@@ -118,3 +118,8 @@ def test_scikit_learn_gets_no_warning_filter_that_a_worker_could_not_unpickle():
         assert len(warnings.filters) == 3
         requirements.drop_foreign_warning_filters(Requirements(None, None, listed=("numpy==2", "scikit-learn==1")))
         assert [each[2] for each in warnings.filters] == [kept, UserWarning]
+
+
+def test_the_providers_of_modules_are_those_that_python_finds():
+    wanted = {name: set(owners) for name, owners in metadata.packages_distributions().items() if name.isidentifier()}
+    assert {name: set(owners) for name, owners in requirements._providers(wanted).items()} == wanted

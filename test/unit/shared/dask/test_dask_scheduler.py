@@ -6,6 +6,7 @@ import distributed
 import pytest
 
 from cloudless.dask.scheduler import Scheduler, saturation
+from cloudless.testing.waiting import eventually
 
 
 @pytest.mark.parametrize(("duration_s", "wanted"), [(-1, 1.1), (0, 64), (0.125, 4), (10, 1.1)])
@@ -31,3 +32,18 @@ async def test_the_scheduler_keeps_dasks_own_invariants_while_it_changes_the_sat
         async with asyncio.timeout(120):
             assert await client.gather(client.map(abs, range(300))) == list(range(300))
         assert (max(seen) > 2, scheduler.WORKER_SATURATION) == (True, 1.1)
+
+
+async def test_the_last_worker_stays_without_an_attempt_to_end_it_while_it_has_results():
+    async with (
+        Scheduler(host="127.0.0.1", port=0, dashboard=False, dashboard_address="127.0.0.1:0") as scheduler,
+        distributed.Worker(scheduler.address, nthreads=1, dashboard_address="127.0.0.1:0"),
+        distributed.Client(scheduler.address, asynchronous=True) as client,
+    ):
+        future = await client.scatter(7)
+        await scheduler.retire_down_to(0)
+        assert (await future, "retire-workers" in str(scheduler.get_events())) == (7, False)
+        future.release()
+        await eventually(lambda: not scheduler.tasks)
+        await scheduler.retire_down_to(0)
+        assert not scheduler.workers
