@@ -20,7 +20,7 @@ from cloudless.workflow import artifacts, batches
 from cloudless.workflow.artifacts import Span
 
 POLL_S: Final = 0.1
-POLL_S_MAX: Final = 0.5
+POLL_S_MAX: Final = 1.0
 POLL_S_PER_RUN: Final = 0.02
 PAGES_MAX: Final = 1000  # live runs of one batch
 RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result is lost, while no other succeeds

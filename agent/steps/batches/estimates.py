@@ -10,6 +10,7 @@ AHEAD_S: Final = 1.0  # short items are fetched this far ahead, so that no slot 
 AHEAD_BYTES: Final = 8 * 2**20  # for each slot: their inputs and results, which another node might move sooner
 STALL_S: Final = 2.0  # once every slot has had its item for this long, those that were fetched ahead are returned
 _AHEAD_ITEMS_MAX: Final = 96  # for each slot
+_GATHERING_S_MAX: Final = 0.5
 _SAMPLES: Final = 9
 
 
@@ -57,6 +58,11 @@ class Estimates:
             round(statistics.fmean(each.seconds for each in self._costs) * 1000),
             round(statistics.fmean(each.input_bytes for each in self._costs)),
         )
+
+    def gathering_s(self, *, waiting: int, slots: int) -> float:
+        """Returns how long to wait for more results to store together. It ends well before the waiting items do."""
+        busy_s = statistics.median(self._durations_s) * waiting / max(slots, 1) if self._durations_s else 0.0
+        return min(busy_s / 2, _GATHERING_S_MAX)
 
     def items_ahead(self, slots: int) -> int:
         """Returns how many items to hold beyond those that run."""

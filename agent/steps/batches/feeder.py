@@ -25,10 +25,10 @@ log = structlog.get_logger(__name__)
 
 RENEW_S: Final = 2.0  # also how soon it learns that another node has finished an item
 POLL_MS: Final = 5000
-GATHER_S: Final = 0.05  # the results of short items are stored together
-REPORT_S: Final = 1.0  # and reported with the next request for items, or after this time
+REPORT_S: Final = 1.0  # results are reported with the next request for items, or after this time
 CHECKPOINT_S: Final = 30.0
 TICK_S: Final = 0.5
+_DRAIN_POLL_S: Final = 0.05
 _REMEMBERED_MAX: Final = 4096
 
 
@@ -207,7 +207,7 @@ class Feeder:
             self._on_end(held.task)
         while self._held:
             self._fill()
-            await asyncio.sleep(GATHER_S)
+            await asyncio.sleep(_DRAIN_POLL_S)
 
     def _hold(self, task: Task) -> _Held:
         item = pb.ItemId(run=task.run, token=task.token, attempt=task.attempt)
@@ -310,14 +310,14 @@ class Feeder:
         while True:
             await self._to_collect.wait()
             if self._ready:
-                await asyncio.sleep(GATHER_S)
+                await asyncio.sleep(self._estimates.gathering_s(waiting=len(self._ready), slots=self.slots()))
             self._to_collect.clear()
-            helds, self._ended = self._ended, []
+            helds, self._ended, began_s = self._ended, [], self._now_s()
             for held in helds:
                 if held.excess is not None and held.excess.clean_up is not None:
                     await held.excess.clean_up()
             for held, found in zip(helds, await self.runner.collect([each.task for each in helds]), strict=True):
-                held.transfer_s += self._now_s() - held.started_s - held.duration_s
+                held.transfer_s += self._now_s() - began_s
                 result_bytes = Span.parse(found.artifact).size if found.artifact else 0
                 self._estimates.add_cost(Cost(held.transfer_s, held.task.item.size, result_bytes, found.status == 0))
                 held.checkpoint = found.checkpoint or held.checkpoint

@@ -28,6 +28,7 @@ log = structlog.get_logger(__name__)
 
 OFFER_S: Final = 10.0
 _THREADS: Final = 12  # of its own, because a silent peer would block those that the agent needs
+_WINDOW_BYTES: Final = 16 * 2**10
 _SERVED_BYTES_MIN: Final = 2**20  # a node opens no port for less
 
 
@@ -94,6 +95,7 @@ class Transfers(Artifacts):
         self._has_tried_server = False
         self._served: dict[str, Span] = {}  # by name: other nodes get only the shared files of this batch
         self._downloads: dict[str, Download] = {}  # by digest
+        self._window, self._window_lock = ("", 0, 0, b""), asyncio.Lock()  # an artifact, a part, an offset, and data
         self._turns: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
     @property
@@ -117,13 +119,27 @@ class Transfers(Artifacts):
 
     async def read(self, span: Span, write: Callable[[bytes], object]) -> None:
         if not span.is_supplied:
-            await super().read(span, write)
+            is_small = span.size <= _WINDOW_BYTES // 8 and len(list(span.ranges())) == 1
+            await (self._read_small(span, write) if is_small else super().read(span, write))
             return
         if is_shared := span.group == artifacts.SHARED_GROUP:
             await self._serve(span)
         async with self._turns.setdefault(span.digest, asyncio.Lock()):  # a second item waits for the first's copy
             if not await self._read_cached(span, write):
                 await self._download(span, write, is_shared=is_shared)
+
+    async def _read_small(self, span: Span, write: Callable[[bytes], object]) -> None:
+        """Also fetches what follows, because the archives of a page's items lie in a row, in the order of their use."""
+        part, offset, length = next(span.ranges())
+        async with self._window_lock:
+            name, at, start, data = self._window
+            if (name, at) != (span.name, part) or not start <= offset <= start + len(data) - length:
+                get = pb.GetArtifactRequest(name=span.name, part=part, offset=offset, length=_WINDOW_BYTES)
+                start, data = offset, await self._use(pb.UseReplicaArtifactRequest(get=get))
+                self._window = span.name, part, start, data
+        (digest := Digest()).update(data := data[offset - start : offset - start + length])
+        span.check(digest)
+        await blocking(write, data)
 
     async def _read_cached(self, span: Span, write: Callable[[bytes], object]) -> bool:
         """Writes the cached copy of a file, and returns whether there was an intact one. A damaged one is deleted."""
