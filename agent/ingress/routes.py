@@ -6,6 +6,7 @@ would go to a route with a shorter path, which may be unprotected.
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import re
 from collections import Counter
@@ -88,7 +89,7 @@ class Route:
         """The name of its HAProxy backend, which the access log shows."""
         guarded = self.closed or self.check or self.users is not None or self.allow_from
         limited = self.deny_from or any(step.rate_limit or step.in_flight_limit for step in self.middlewares)
-        digest = hashlib.sha256(f"{self.id} {self.host} {self.path} {self.path_type}".encode()).hexdigest()[:16]
+        digest = _digest(f"{self.id} {self.host} {self.path} {self.path_type}")
         return f"{self.namespace}:{self.ingress}:{digest}{GUARDED if guarded or limited else ''}"
 
     @property
@@ -162,9 +163,9 @@ def checked(table: pb.IngressTable) -> Routing:
             known = strict.understood(entry)
             base = _with_conditions(base, known)
             route = replace(base, closed=True) if entry.closed else _with_options(base, known, lists)
-            route = replace(
-                route, check=checks.of(known), near_login=checks.is_near_login(known), console=known.console
-            )
+            check, near_login = checks.of(known), checks.is_near_login(known)
+            if check is not None or near_login or known.console:
+                route = replace(route, check=check, near_login=near_login, console=known.console)
         except ValueError as error:
             route, rejected[entry.id] = replace(base, closed=True), str(error)
         if route.service and not route.passthrough and (namespace, ingress) in exempt:
@@ -188,6 +189,11 @@ def checked(table: pb.IngressTable) -> Routing:
         if _TOKEN.fullmatch(each.token) and _TOKEN.fullmatch(each.key_authorization)
     }
     return Routing(tuple(routes.values()), tuple(certificates), challenges, rejected)
+
+
+@functools.lru_cache(maxsize=4096)
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def _monitors(table: pb.IngressTable) -> dict[tuple[str, str], IngressMonitors]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cloudless.core.quick import quick_frozen
@@ -51,14 +52,7 @@ class Audience:
 
     @property
     def kind(self) -> str:
-        addresses = self._addresses
-        if not addresses and not self.devices:
-            return NOBODY
-        if any(self._checks()):
-            return USERS
-        if networks.is_broad(addresses):
-            return ANYONE
-        return DEVICES if self.devices else NETWORKS
+        return _kind(self)
 
     def __str__(self) -> str:
         """Follows "open to"."""
@@ -142,6 +136,17 @@ class Audience:
         limit = f" in {listed(self.device_networks, _NAMED_MAX)}" if self.device_networks else ""
         places = [f"private devices{limit}"] * self.devices + [named or listed(self.networks, _NAMED_MAX)]
         return " and ".join(filter(None, places))
+
+
+@lru_cache(maxsize=256)  # the routes of an ingress usually share one audience
+def _kind(audience: Audience) -> str:
+    if not (addresses := audience._addresses) and not audience.devices:
+        return NOBODY
+    if any(audience._checks()):
+        return USERS
+    if networks.is_broad(addresses):
+        return ANYONE
+    return DEVICES if audience.devices else NETWORKS
 
 
 CLOSED: Final = Audience(networks=())

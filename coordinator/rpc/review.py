@@ -65,6 +65,8 @@ def plan_message(findings: Iterable[Finding]) -> change_pb2.ChangePlan:
 def report(call: Call, findings: Sequence[Finding]) -> None:
     """Adds findings to the call's trailers, as many as fit."""
     for each in findings:
+        if len(call.findings) + len(each.message) > _TRAILER_BYTES_MAX:  # spares encoding one for each of many routes
+            continue
         # Concatenated messages parse as one, with the items of both.
         data = plan_message([each]).SerializeToString()
         if data not in call.findings and len(call.findings) + len(data) <= _TRAILER_BYTES_MAX:
