@@ -29,7 +29,7 @@ from cloudless.batch.supply import Supply
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
-from cloudless.errors import InvalidArgument, NotFound
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.wording import counted, listed
 from cloudless.workflow import batches
 from cloudless.workflow.batch_files import VIEW_ROOT
@@ -83,6 +83,9 @@ def run(
             merged.begin(work, shared, digest(requirements and requirements.text, *behind))
         else:
             name = _name(work, os.path.abspath(results) if results else [os.getcwd(), *(one.name for one in items)])
+        if journal is None:  # two clients would take each other's results, and one's options would be ignored
+            on_busy = functools.partial(_before_waiting, options, observer)
+            stack.enter_context(state.exclusively(digest(namespace, name), on_wait=on_busy))
         planned, known = Planner(
             work=work,
             finder=own_files.Finder(invoker, sent, inputs, is_visible, keeps_links=options.merge),
@@ -142,6 +145,14 @@ def _check(command: Sequence[str], options: MapOptions) -> None:
         raise InvalidArgument(message, reason="BadCommand", remedy=remedy)
     if options.at_most_once and options.retries:
         raise InvalidArgument("an item that runs at most once has no retries", reason="BadCommand")
+
+
+def _before_waiting(options: MapOptions, observer: Observer) -> None:
+    """Raises FailedPrecondition for items that run at most once, because they would run again after the wait."""
+    what = "the same command with the same inputs runs in another process"
+    if options.at_most_once:
+        raise FailedPrecondition(what, reason="BatchBusy", remedy="its output appears there")
+    observer.note(f"note: {what}; this one starts when that has ended")
 
 
 def _digests_behind(requirements: packages.Requirements | None) -> list[str]:

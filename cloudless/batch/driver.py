@@ -71,12 +71,15 @@ class Driver:
     def attach(self) -> None:
         """Takes over the runs of an earlier call. What has failed in those is missing, and runs again."""
         self._pages = list(runs.existing(self._remote))
-        self._apply_settings()
+        has_other_settings = self._apply_settings()
         failed: dict[str, runs.Outcome] = {}
         for page in self._pages:
             found = runs.outcomes(self._remote, page)
             self._take([each for each in found if not each.code])
             failed |= {each.key: each for each in found if each.code and each.code != batches.INPUT_MISSING}
+        if has_other_settings and (count := self._summary.succeeded):
+            what = f"{counted(count, 'item')} had finished under the earlier options of this batch, such as its nodes"
+            self._observer.note(f"warning: {what}")
         pending = {page.keys[at] for page in self._pages if page.is_live for at in page.open}
         if self._options.at_most_once:  # the user has not seen these failures yet
             self._take([each for key, each in failed.items() if key not in pending])
@@ -119,11 +122,14 @@ class Driver:
         else:
             self._summary.needs_client = False
 
-    def _apply_settings(self) -> None:
-        """A live run keeps its settings. If none of its items runs, as after a mistyped selector, it is replaced."""
+    def _apply_settings(self) -> bool:
+        """Returns whether the existing runs have other settings. A live run keeps them. If none of its items runs, as
+        after a mistyped selector, it is replaced."""
         remote, wanted = self._remote, definition.settings_of(self._options)
-        if not self._pages or (stored := remote.settings()) in (None, wanted) or not runs.live(remote):
-            return
+        if not self._pages or (stored := remote.settings()) in (None, wanted):
+            return False
+        if not runs.live(remote):
+            return True
         is_own = all(self._known.issuperset(each.keys) for each in self._pages)
         is_working = any(each.items or not each.reason for each in remote.nodes())
         if is_own and not is_working and not (stored or "").startswith(definition.ONCE):
@@ -131,6 +137,7 @@ class Driver:
         else:
             remedy = f"to apply the new ones, run `cloudlessctl map --cancel {remote.workflow}` first"
             self._observer.note(f"warning: the items that were sent before keep their earlier options; {remedy}")
+        return True
 
     def abandon(self) -> None:
         runs.cancel(self._remote)

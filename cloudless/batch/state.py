@@ -6,12 +6,13 @@ import contextlib
 import os
 import shutil
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
 FAILED: Final = "failed"
 INBOXES: Final = "received"
+_LOCKS: Final = "locks"
 _KEPT_S: Final = 30 * 86_400
 
 
@@ -28,12 +29,35 @@ def inbox_of(name: str, journal_directory: Path | None) -> Path:
     return inboxes / name
 
 
+@contextlib.contextmanager
+def exclusively(name: str, *, on_wait: Callable[[], None]) -> Iterator[None]:
+    """Waits until no other command on this machine has entered with this name. If the directory is not writable, it
+    enters at once."""
+    import filelock  # it is slow to import, and a batch with a journal locks that
+
+    directory = directory_of(_LOCKS)
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError):
+            _remove_old(directory.glob("*"))
+            lock = filelock.FileLock(directory / name)
+            try:
+                stack.enter_context(lock.acquire(timeout=0))
+            except filelock.Timeout:
+                on_wait()
+                stack.enter_context(lock)
+        yield
+
+
 def remove_old_failures() -> None:
     _remove_old(directory_of("").glob(f"*/{FAILED}"))
 
 
-def _remove_old(directories: Iterable[Path]) -> None:
-    for each in directories:
+def _remove_old(paths: Iterable[Path]) -> None:
+    for each in paths:
         with contextlib.suppress(FileNotFoundError):  # another batch may remove it too
-            if time.time() - each.stat().st_mtime > _KEPT_S:
+            if time.time() - each.stat().st_mtime <= _KEPT_S:
+                continue
+            if each.is_dir():
                 shutil.rmtree(each, ignore_errors=True)
+            else:
+                each.unlink()

@@ -224,3 +224,15 @@ def test_results_are_outdated_when_an_included_list_changes(pool):
     pool.map(*command, env=pip)
     Path("base.txt").write_text("tool==2\n")
     assert "--overwrite" in pool.map(*command, env=pip, status=FailedPrecondition.exit_code)[1]
+
+
+def test_equal_commands_at_once_each_run_on_the_nodes_that_they_select(pool):
+    command = ("--", "sleep 3; echo {} $CLOUDLESS_NODE", ":::", "a")
+    with pool.start(*SERVER, *command) as one, pool.start("-l", "node=phone", *command) as other:
+        assert [each.communicate(timeout=300)[0] for each in (one, other)] == ["a server\n", "a phone\n"]
+    with pool.start("--at-most-once", *command) as one, pool.start("--at-most-once", *command) as other:
+        assert sorted(each.wait(timeout=300) for each in (one, other)) == [0, 1]
+    pool.map("--detach", *SERVER, *command)
+    until(lambda: {each["phase"] for each in pool.fabric.get("runs")} == {"Succeeded"}, timeout_s=120)
+    out, said = pool.map("-l", "node=phone", *command)
+    assert (out, "1 item had finished under the earlier options" in said) == ("a server\n", True)
