@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import json
+import os
 import subprocess
 import sys
 import time
@@ -59,6 +60,8 @@ class Guard:
         self._pipe = self._process.stdin
         self._pipe.write(json.dumps([sys.path, dataclasses.asdict(context), namespace, name]).encode())
         self._pipe.flush()
+        if hasattr(os, "register_at_fork"):  # a child that outlives this process must not keep the pipe open
+            os.register_at_fork(after_in_child=self._pipe.close)
 
     def dismiss(self) -> None:
         self._process.kill()

@@ -114,6 +114,16 @@ with Cluster({}, node_selector={{"node": "server"}}, dashboard_port=None) as clu
     tell(cluster.name, *(each.pid for each in psutil.Process().children()))
     input()
 """
+FORKING = """
+import os, time
+with Cluster(1, node_selector={"node": "server"}, dashboard_port=None) as cluster:
+    if not (child := os.fork()):
+        time.sleep(600)
+        os._exit(0)
+    os.setpgid(child, child)
+    tell(cluster.name, child)
+    input()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -222,12 +232,15 @@ def test_a_cluster_that_fits_no_node_says_so_and_does_not_wait(pool, program):
     assert "no node can run a worker" in process.communicate("\n", timeout=120)[1]
 
 
-def test_the_cluster_ends_when_its_caller_is_killed_with_its_process_group(pool, program):
-    process = program(IDLE.format(1), start_new_session=True)
-    name, _ = told(process)
-    assert name in remains(pool, ("workflows",)) & remains(pool, ("secrets",))
-    os.killpg(process.pid, signal.SIGKILL)
-    until(lambda: not remains(pool), timeout_s=120)
+def test_the_cluster_ends_when_its_caller_is_killed_with_its_process_group_and_a_forked_child_lives(pool, program):
+    process = program(FORKING, start_new_session=True)
+    name, child = told(process)
+    try:
+        assert name in remains(pool, ("workflows",)) & remains(pool, ("secrets",))
+        os.killpg(process.pid, signal.SIGKILL)
+        until(lambda: not remains(pool), timeout_s=120)
+    finally:
+        os.kill(child, signal.SIGKILL)
 
 
 def test_a_cluster_deletes_what_a_dead_caller_left_and_spares_a_living_one(pool, program):
