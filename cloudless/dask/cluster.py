@@ -29,6 +29,7 @@ from cloudless.dask.hub import Hub
 from cloudless.dask.pool import Pool
 from cloudless.dask.scheduler import Scheduler
 from cloudless.errors import CloudlessError, InvalidArgument, Unavailable
+from cloudless.workflow.batch_names import DASK_PREFIX
 
 T = TypeVar("T")
 
@@ -81,7 +82,7 @@ class Cluster(DaskCluster):
         given = fabric or Client.from_context()
         self._fabric = Client(given._context, namespace=given.namespace)  # its own, because closing it ends all calls
         self.security = distributed.Security.temporary()
-        super().__init__(asynchronous=asynchronous, quiet=True, name=f"dask-{secrets.token_hex(5)}")
+        super().__init__(asynchronous=asynchronous, quiet=True, name=DASK_PREFIX + secrets.token_hex(5))
         self._remote = Remote(self._fabric._transport.send, self._fabric.namespace, self.name)
         self._supply = Supply(self._remote, Catalogue(), on_demand=True, listens=self._options.direct)
         self._pool = Pool(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 # There is no such registry (RFC 6761). Each agent assembles this image from its own installation.
+DASK_PREFIX: Final = "dask-"  # begins the name of a batch whose items are the workers of a Dask cluster
 IMAGE: Final = "builtin.cloudless.invalid/python:v1"
 IMAGE_FEATURE: Final = "containerd.builtin-python"
 PLATFORM_FEATURE: Final = "batch.python"  # its detail is the platform of the node's Python

@@ -9,6 +9,7 @@ from cloudless.api.v1 import batch_pb2, control_pb2
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.ctl.app import App
 from cloudless.wording import counted
+from cloudless.workflow.batch_names import DASK_PREFIX
 
 
 def waits(app: App, node: str) -> Iterator[str]:
@@ -20,7 +21,10 @@ def waits(app: App, node: str) -> Iterator[str]:
     }
     for namespace, name in sorted(batches):
         found = rpc.ListBatchNodes(app.client, batch_pb2.ListBatchNodesRequest(namespace=namespace, workflow=name))
-        if count := sum(each.items for each in found.nodes if each.node == node):
+        count = sum(each.items for each in found.nodes if each.node == node)
+        if count and name.startswith(DASK_PREFIX):
+            yield f"the drain is waiting for the program of Dask cluster {name} to end {counted(count, 'worker')}"
+        elif count:
             yield (
                 f"the drain is waiting for {counted(count, 'item')} of `map --at-most-once`; "
                 f"`cloudlessctl -n {namespace} map --cancel {name}` stops that batch"

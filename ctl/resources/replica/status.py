@@ -38,7 +38,7 @@ def replica_status(replica: types_pb2.Replica, away: Mapping[str, str] | None = 
             return "Completed"
         reason = f"{reason or 'Error'}, exit code {code}" if code else reason
     if (
-        (phase in ("Ready", "Running") and reason not in ("Unhealthy", "CrashLoopBackOff"))
+        (phase in ("Ready", "Running") and reason not in ("Unhealthy", "CrashLoopBackOff", "Frozen"))
         or not reason
         or reason == phase
     ):
