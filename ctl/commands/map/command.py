@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import signal
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any
@@ -262,7 +263,8 @@ def _run(
     display = Display(app, keeps=output != "table")
     with contextlib.ExitStack() as stack:
         stack.callback(display.clear)
-        stack.enter_context(terminal.on_signals(display.defer_interrupt))
+        if signal.getsignal(signal.SIGINT) is not signal.SIG_IGN:  # as it is for a script's background job
+            stack.enter_context(terminal.on_signals(display.defer_interrupt))
         stack.enter_context(signals.restoring(display.detached))
         observer: Observer = display
         if output == "table" and (keeps_order or tags):
