@@ -13,7 +13,7 @@ import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import structlog
 
@@ -35,7 +35,9 @@ from cloudless.observe import redaction
 from cloudless.observe.replica_text import ReplicaMask
 from cloudless.s3.endpoint import S3Location
 from cloudless.workflow import step_jobs
-from cloudless.workflow.batches import Item
+
+if TYPE_CHECKING:
+    from cloudless.workflow.batches import Item
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T")

@@ -16,12 +16,12 @@ from cloudless.agent.state.status import StatusReports
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import ResourceAmounts
-from cloudless.workflow.batches import Item
 
 if TYPE_CHECKING:
     from cloudless.agent.steps.batches.feeders import Feeders
     from cloudless.agent.steps.batches.item_watch import Gauges
     from cloudless.agent.steps.batches.transfers import Sharing
+    from cloudless.workflow.batches import Item
 
 _RUNNING: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
