@@ -2,8 +2,7 @@
 
 Both versions run at once, on the same Python and libraries, and one is idle while the other is measured. Values are
 medians of the turns. The ratio is this tree's value to the release's, followed by its range over the pairs of turns.
-CPU times are those of all servers together. `replacement`, `idle`, `ingress` and `idle_writes` need root, and
-`ingress` needs wrk.
+CPU times are those of all servers together. `replacement`, `idle`, `ingress` and `idle_writes` need root.
 
     make bench ONLY=release [ARGS="ROW... --turns N --size N --commit COMMIT"]
 """
@@ -25,6 +24,7 @@ from pathlib import Path
 
 from release_rows import LONG_ROWS, ROWS, Figures, Row, Side
 
+from cloudless.dev import peers
 from cloudless.dev.bench import RESULTS
 from cloudless.testing.last_release import LAST, Release
 
@@ -90,6 +90,8 @@ def main() -> None:
     options, rows = parser.parse_args(), ROWS | LONG_ROWS
     if unknown := set(options.rows) - set(rows):
         parser.error(f"no row named {min(unknown)}; there are: {' '.join(rows)}")
+    if "ingress" in options.rows:
+        peers.require(peers.REQUIRED["ingress"])
     signal.signal(signal.SIGALRM, lambda *_: sys.exit("the row timed out"))
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # the fabrics must be removed
     release = Release(options.commit, version=options.commit)
