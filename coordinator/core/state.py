@@ -27,13 +27,14 @@ from cloudless.core.model import (
     Event,
     JoinToken,
     Node,
+    NodeNetwork,
     NodeState,
     Replica,
     ReplicaPhase,
     User,
     WorkloadRecord,
 )
-from cloudless.core.overlay.subnets import blocks
+from cloudless.core.overlay.subnets import blocks, group_of, is_full
 from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.spec import ResourceAmounts, WorkloadSpec, WorkloadType
 
@@ -54,6 +55,7 @@ _INDEXES: Final = (
     "reserved",
     "first_token_end_ms",
     "subnets",
+    "full_subnet_groups",
     "host_networks",
     "links",
 )
@@ -137,6 +139,7 @@ class State:
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
     first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens; a token's expiry never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
+    full_subnet_groups: frozenset[int]  # the groups of blocks that are all in `subnets`
     host_networks: Map[str, tuple[str, ...]]  # `NodeNetwork.host_networks` by node; most nodes have no entry
     links: LinkIndex
     # Not a derived index. The last log entry that changed the on-disk tables (`disk_table`), or 0.
@@ -171,6 +174,7 @@ class State:
             reserved=Map(),
             first_token_end_ms=NEVER_MS,
             subnets=Map(),
+            full_subnet_groups=frozenset(),
             host_networks=Map(),
             links=LinkIndex.empty(),
         )
@@ -229,20 +233,29 @@ class State:
 
     def with_node(self, node: Node) -> State:
         before = self.nodes.get(node.id)
-        subnets, of_hosts = self.subnets, self.host_networks
-        if (before.network if before else None) != node.network:
-            subnets = _with_subnets(_without_subnets(subnets, before), node)
-            of_hosts = _with_host_networks(of_hosts, node.id, node.network.host_networks if node.network else ())
-        touched = Touched(node.id, self.touched_nodes)
-        nodes = self.nodes.set(node.id, node)
-        return replace(self, nodes=nodes, subnets=subnets, host_networks=of_hosts, touched_nodes=touched)
+        state = self
+        if (old := before.network if before else None) != node.network:
+            state = self._with_network(node.id, old or NodeNetwork(), node.network or NodeNetwork())
+        return replace(state, nodes=self.nodes.set(node.id, node), touched_nodes=Touched(node.id, self.touched_nodes))
 
     def without_node(self, node_id: str) -> State:
         """Drops a node that has no replicas any more."""
-        subnets = _without_subnets(self.subnets, self.nodes.get(node_id))
-        touched = Touched(node_id, self.touched_nodes)
-        nodes, of_hosts = self.nodes.delete(node_id), _with_host_networks(self.host_networks, node_id, ())
-        return replace(self, nodes=nodes, subnets=subnets, host_networks=of_hosts, touched_nodes=touched)
+        state = self._with_network(node_id, self.nodes[node_id].network or NodeNetwork(), NodeNetwork())
+        return replace(state, nodes=self.nodes.delete(node_id), touched_nodes=Touched(node_id, self.touched_nodes))
+
+    def _with_network(self, node_id: str, old: NodeNetwork, new: NodeNetwork) -> State:
+        """Updates the indexes for a change of a node's network."""
+        subnets = self.subnets
+        released, taken = ([block for subnet in each.subnets for block in blocks(subnet)] for each in (old, new))
+        for block in released:
+            if subnets.get(block) == node_id:
+                subnets = subnets.delete(block)
+        for block in taken:
+            subnets = subnets.set(block, node_id)
+        groups = set(map(group_of, (*released, *taken)))
+        full = (self.full_subnet_groups - groups) | {group for group in groups if is_full(group, subnets)}
+        of_hosts = _with_host_networks(self.host_networks, node_id, new.host_networks)
+        return replace(self, subnets=subnets, full_subnet_groups=full, host_networks=of_hosts)
 
     def with_workload(self, record: WorkloadRecord) -> State:
         key = (record.metadata.namespace, record.metadata.name)
@@ -450,23 +463,6 @@ def _with_host_networks(
     if networks:
         return index.set(node_id, networks)
     return index.delete(node_id) if node_id in index else index
-
-
-def _with_subnets(subnets: Map[int, str], node: Node) -> Map[int, str]:
-    for subnet in node.network.subnets if node.network else ():
-        for block in blocks(subnet):
-            subnets = subnets.set(block, node.id)
-    return subnets
-
-
-def _without_subnets(subnets: Map[int, str], node: Node | None) -> Map[int, str]:
-    if node is None or node.network is None:
-        return subnets
-    for subnet in node.network.subnets:
-        for block in blocks(subnet):
-            if subnets.get(block) == node.id:
-                subnets = subnets.delete(block)
-    return subnets
 
 
 def is_preempted(replica: Replica) -> bool:

@@ -25,7 +25,7 @@ from cloudless.coordinator.core.state import (
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
-from cloudless.core.overlay.subnets import blocks
+from cloudless.core.overlay.subnets import blocks, group_of, is_full
 from cloudless.core.spec import ResourceAmounts, WorkloadType
 
 R = TypeVar("R")
@@ -112,6 +112,7 @@ class StateBuilder:
         self._results = self._results.extended(results)
 
     def finish(self, trust_domain: str) -> State:
+        groups = set(map(group_of, self._subnets))
         state = State(
             trust_domain=trust_domain,
             nodes=self._nodes.finish(),
@@ -132,6 +133,7 @@ class StateBuilder:
             reserved=Map(self._reserved),
             first_token_end_ms=self._first_token_end_ms,
             subnets=Map(self._subnets),
+            full_subnet_groups=frozenset(group for group in groups if is_full(group, self._subnets)),
             host_networks=Map(self._host_networks),
             links=self._links,
             touched_nodes=Touched("", None),  # the start of the chain of changes for later states

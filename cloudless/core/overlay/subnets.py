@@ -1,7 +1,7 @@
 """The address plan: each node has a subnet for its replicas, and no two subnets overlap.
 
 Subnets are allocated in blocks of 256 addresses. A larger subnet takes several blocks, and a smaller one takes a whole
-block.
+block. A group is the 256 blocks of one /16.
 """
 
 from __future__ import annotations
@@ -63,17 +63,27 @@ def _ends(subnet: str) -> tuple[int, int]:
     return int(network.network_address), int(network.broadcast_address)
 
 
-def first_free(replicas: str, taken: Container[int], avoided: Iterable[str] = ()) -> str:
+def group_of(block: int) -> int:
+    return block // BLOCKS_MAX
+
+
+def is_full(group: int, taken: Container[int]) -> bool:
+    return all(map(taken.__contains__, range(group * BLOCKS_MAX, (group + 1) * BLOCKS_MAX)))
+
+
+def first_free(
+    replicas: str, taken: Container[int], avoided: Iterable[str] = (), *, full_groups: Iterable[int] = ()
+) -> str:
     """The lowest free subnet of the fabric's network `replicas` that overlaps none of `avoided`; empty if there is
-    none, or if `replicas` is invalid."""
+    none, or if `replicas` is invalid. The search skips `full_groups`, so that a join does not scan all nodes."""
     try:
         network = IPv4Network(replicas)
     except ValueError:
         return ""
     first, last = int(network.network_address) >> _BITS, int(network.broadcast_address) >> _BITS
-    gaps = sorted((start >> _BITS, end >> _BITS) for start, end in map(_ends, avoided))
-    for start, end in (*gaps, (last + 1, last + 1)):
-        # Each join scans all earlier nodes.
+    gaps = [(start >> _BITS, end >> _BITS) for start, end in map(_ends, avoided)]
+    gaps += ((group * BLOCKS_MAX, (group + 1) * BLOCKS_MAX - 1) for group in full_groups)
+    for start, end in (*sorted(gaps), (last + 1, last + 1)):
         block = next(filterfalse(taken.__contains__, range(first, min(start, last + 1))), None)
         if block is not None:
             return str(IPv4Network((block << _BITS, BLOCK_PREFIX)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
+from functools import partial
 from ipaddress import ip_address
 from typing import Final
 from urllib.parse import unquote
@@ -127,9 +128,8 @@ def _free(state: State, command: ReportNetwork) -> str:
     """Avoids the networks of all hosts if it can, because a node does not route a subnet that overlaps its own."""
     others = (networks for node_id, networks in state.host_networks.items() if node_id != command.node_id)
     every = (*command.host_networks, *(each for networks in others for each in networks))
-    return subnets.first_free(command.replicas, state.subnets, every) or subnets.first_free(
-        command.replicas, state.subnets, command.host_networks
-    )
+    first_free = partial(subnets.first_free, command.replicas, state.subnets, full_groups=state.full_subnet_groups)
+    return first_free(every) or first_free(command.host_networks)
 
 
 def _collision(state: State, node_id: str, subnet: str) -> str:

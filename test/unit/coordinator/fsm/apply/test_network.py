@@ -10,7 +10,7 @@ from cloudless.api.v1.session_pb2 import NodeEndpoints
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.network.core import subnets as places
-from cloudless.core.model import Coordinator, JoinToken
+from cloudless.core.model import Coordinator, JoinToken, Node, NodeNetwork
 from cloudless.core.overlay import subnets
 from cloudless.testing.fakes.fabric_model import START_MS, Fabric, refusal
 
@@ -176,3 +176,40 @@ def test_only_valid_host_networks_in_the_range_are_stored(fabric, schema, kept):
     fabric.apply(c.AnnounceCoordinator("c1", "0.3.0", schema))
     told = NodeEndpoints(host_networks=["192.168.1.0/24", "nonsense", "::/0", "10.160.0.1/24", "10.160.0.1/32"])
     assert places.report(fabric.state, "a", told, replicas=REPLICAS, seen="").host_networks == kept
+
+
+def crowded(nodes):
+    """A state in which each of these nodes holds a whole /16, from the start of the network."""
+    state = with_nodes().state
+    for at in range(nodes):
+        state = state.with_node(Node(f"n{at}", network=NodeNetwork((f"10.{160 + at}.0.0/16",))))
+    return state
+
+
+def test_a_join_does_not_look_at_the_subnet_of_each_earlier_node():
+    class Counting(dict):
+        lookups = 0
+
+        def __contains__(self, block):
+            self.lookups += 1
+            return super().__contains__(block)
+
+    state = crowded(20)
+    taken = Counting(state.subnets.items())
+    network = places.placed(dataclasses.replace(state, subnets=taken), Node("new"), c.ReportNetwork("new", REPLICAS))
+    assert network.subnets == ("10.180.0.0/24",)
+    assert taken.lookups <= subnets.BLOCKS_MAX
+
+
+def test_a_subnet_that_is_given_back_in_a_full_range_is_the_next_one():
+    def next_subnet(state):
+        state.validate()
+        return places.placed(state, Node("new"), c.ReportNetwork("new", REPLICAS)).subnets[0]
+
+    state = crowded(3)
+    assert next_subnet(state) == "10.163.0.0/24"
+    state = state.with_node(Node("n1", network=NodeNetwork(("10.161.0.0/17",))))
+    assert next_subnet(state) == "10.161.128.0/24"
+    state = state.with_node(Node("n3", network=NodeNetwork(("10.161.128.0/17",))))
+    assert next_subnet(state) == "10.163.0.0/24"
+    assert next_subnet(state.without_node("n0")) == "10.160.0.0/24"
