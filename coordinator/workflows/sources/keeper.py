@@ -74,9 +74,10 @@ class ImageKeeper(LeaderLoop):
     async def lead(self, term: int) -> None:
         state, now_s = self._backend.state, asyncio.get_running_loop().time()
         needs = await asyncio.to_thread(self._needs, state) if state.table(WorkflowVersion) else _Needs()
-        nodes = {(each.id, each.state, each.state_since_ms, each.draining) for each in state.nodes.values()}
+        watched = state.nodes.values() if needs.jobs else ()
+        nodes = {(each.id, each.state, each.state_since_ms, each.draining) for each in watched}
         uids = {version.uid for key in needs.images if (version := current_version(state, *key))}
-        seen = ((set(needs.jobs), uids), nodes if needs.jobs else None)
+        seen = ((set(needs.jobs), uids), nodes)
         if seen == self._seen and now_s < self._due_s:
             return
         if self._seen is None or seen[0] != self._seen[0] or now_s >= self._due_s:  # else only changed nodes are asked
