@@ -27,6 +27,12 @@ def reuse_large_buffers() -> None:
     _call("mallopt", _M_TRIM_THRESHOLD, 32 * 2**20)
 
 
+def map_large_buffers() -> None:
+    """Gives each large buffer pages of its own, which take no memory until they are written. In the heap, it would
+    keep the pages resident that freed objects have used. `reuse_large_buffers` ends this."""
+    _call("mallopt", _M_MMAP_THRESHOLD, 128 * 2**10)
+
+
 async def trim_when_quiet(*, collects: bool = True) -> None:
     """Returns freed memory to the system, except under load, which would soon need it again. Runs until cancelled.
 

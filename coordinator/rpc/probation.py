@@ -16,6 +16,7 @@ LIFETIME_S: Final = 30.0
 GOODBYE_S: Final = 10.0  # a protocol's `leave` method, if any, is called this long before LIFETIME_S ends
 CONNECTIONS_MAX: Final = 512
 CONNECTIONS_PER_SOURCE_MAX: Final = 128
+_READ_BYTES: Final = 256 * 1024
 
 
 class Probation:
@@ -24,8 +25,12 @@ class Probation:
 
     def __init__(self) -> None:
         self._waiting: dict[str, _Guard] = {}  # by peer, oldest first
+        # All connections read into this buffer in turn. Otherwise each read of TLS allocates one of its size.
+        self.read_buffer = memoryview(bytearray(_READ_BYTES))
 
-    def guard(self, protocol: ProtocolFactory, without_h2: ProtocolFactory | None = None) -> ProtocolFactory:
+    def guard(
+        self, protocol: ProtocolFactory, without_h2: ProtocolFactory | None = None
+    ) -> Callable[[], asyncio.BufferedProtocol]:
         """Wraps the protocol factory of a TLS listener. `without_h2` serves clients that did not negotiate HTTP/2."""
         return lambda: _Guard(self, protocol(), without_h2)
 
@@ -49,7 +54,7 @@ class Probation:
             del self._waiting[guard.peer]
 
 
-class _Guard(asyncio.Protocol):
+class _Guard(asyncio.BufferedProtocol):
     def __init__(self, probation: Probation, inner: asyncio.Protocol, without_h2: ProtocolFactory | None) -> None:
         self._without_h2 = without_h2
         self._probation = probation
@@ -75,7 +80,11 @@ class _Guard(asyncio.Protocol):
             self._probation.enter(self)
         self._inner.connection_made(transport)
 
-    def data_received(self, data: bytes) -> None:
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._probation.read_buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        data = self._probation.read_buffer[:nbytes].tobytes()
         if self._left_bytes is None:
             self._inner.data_received(data)
             return

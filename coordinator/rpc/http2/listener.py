@@ -30,7 +30,7 @@ class Listener:
     """Accepts on a bound socket, which it then owns. `tls`: None for plaintext."""
 
     def __init__(
-        self, bound: socket.socket, tls: ssl.SSLContext | None, connect: Callable[[], asyncio.Protocol]
+        self, bound: socket.socket, tls: ssl.SSLContext | None, connect: Callable[[], asyncio.BaseProtocol]
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._bound = bound

@@ -18,11 +18,13 @@ from typing import Any, Final
 from cloudless.coordinator.rpc.http2.connection import CHECK_S, Connection, Handlers, Limits
 from cloudless.coordinator.rpc.http2.listener import Listener
 from cloudless.coordinator.rpc.probation import Probation, ProtocolFactory
+from cloudless.host import malloc_tuning
 from cloudless.identity.channel import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 
 _BACKLOG: Final = 4096
 _CLOSE_GRACE_S: Final = 0.5  # time to send the last responses
 _LIMITS: Final = Limits(received=MAX_MESSAGE_BYTES, sent=MAX_ANSWER_BYTES)
+_MANY_NEW_CONNECTIONS: Final = 50  # between two checks
 _NO_IPV6: Final = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 _Address = tuple[socket.AddressFamily, tuple[Any, ...]]
@@ -89,8 +91,18 @@ class Http2Server:
         connection.closed.add_done_callback(lambda _: self._connections.discard(connection))
 
     async def _check(self) -> None:
+        was_growing = False
         while True:
+            before = len(self._connections)
             await asyncio.sleep(CHECK_S)
+            # Each TLS connection keeps a buffer of 256 KiB and uses little of it. Mapping such buffers makes large
+            # messages slower, so it lasts only while many clients connect.
+            is_growing = len(self._connections) - before >= _MANY_NEW_CONNECTIONS
+            if is_growing:
+                malloc_tuning.map_large_buffers()
+            elif was_growing:
+                malloc_tuning.reuse_large_buffers()
+            was_growing = is_growing
             for connection in tuple(self._connections):
                 connection.check()
 

@@ -47,10 +47,16 @@ def _connect(waiting, *, host="192.0.2.7", certificate=None):
     return guard, inner, transport
 
 
+def _receive(guard, data):
+    guard.get_buffer(-1)[: len(data)] = data
+    guard.buffer_updated(len(data))
+
+
 async def test_reading_pauses_at_the_limit_and_nothing_is_lost_on_admission():
     waiting = probation.Probation()
     guard, inner, transport = _connect(waiting)
-    guard.data_received(b"a" * probation.BYTES_MAX + b"rest")
+    _receive(guard, b"a" * probation.BYTES_MAX + b"rest")
+    _receive(_connect(waiting, host="192.0.2.8")[0], b"b" * (probation.BYTES_MAX + 10))  # into the same buffer
     assert inner.data_received.call_args_list == [mock.call(b"a" * probation.BYTES_MAX)]
     assert transport.pause_reading.called
     waiting.admit(PEER)

@@ -1,4 +1,4 @@
-"""Where the coordinator's HTTP/2 server listens."""
+"""Where the coordinator's HTTP/2 server listens, and how it allocates for many clients."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ import grpc
 import grpc.aio
 import pytest
 
+from cloudless.coordinator.rpc.http2 import server as http2_server
 from cloudless.coordinator.rpc.http2 import session
 from cloudless.coordinator.rpc.http2.server import Http2Server
+from cloudless.host import malloc_tuning
 from cloudless.testing.missing import missing
 
 
@@ -65,3 +67,20 @@ async def test_port_in_use_cannot_be_bound(server: Http2Server) -> None:
     again = Http2Server(HANDLERS, None)
     assert again.bind("127.0.0.1", port) == port
     await again.stop(None)
+
+
+async def test_large_buffers_are_mapped_only_while_many_clients_connect(server: Http2Server, monkeypatch) -> None:
+    settings: asyncio.Queue[str] = asyncio.Queue()
+    monkeypatch.setattr(malloc_tuning, "map_large_buffers", lambda: settings.put_nowait("mapped"))
+    monkeypatch.setattr(malloc_tuning, "reuse_large_buffers", lambda: settings.put_nowait("reused"))
+    monkeypatch.setattr(http2_server, "CHECK_S", 0.05)
+    monkeypatch.setattr(http2_server, "_MANY_NEW_CONNECTIONS", 1)
+    port = server.bind("127.0.0.1", 0)
+    await server.start()
+    await asyncio.sleep(0.2)
+    assert settings.empty()
+    with socket.create_connection(("127.0.0.1", port)) as client:
+        client.sendall(b"PRI")
+        async with asyncio.timeout(30):
+            assert [await settings.get(), await settings.get()] == ["mapped", "reused"]
+    await server.stop(None)
