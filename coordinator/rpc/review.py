@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict, replace
+from dataclasses import fields, replace
 from typing import Final
 
 from cloudless.api.v1 import change_pb2
@@ -18,6 +18,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.identity.channel import FINDINGS_TRAILER
 
 _TRAILER_BYTES_MAX: Final = 4000  # gRPC drops a connection whose trailers pass 8 KiB, and these are sent as base64
+_FIELDS: Final = tuple(field.name for field in fields(Finding))
 
 
 def intent_of(request: object) -> Intent:
@@ -59,16 +60,15 @@ def accepted(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def plan_message(findings: Iterable[Finding]) -> change_pb2.ChangePlan:
-    return change_pb2.ChangePlan(findings=map(asdict, findings))
+    # `dataclasses.asdict` copies each value deeply, and a large ingress has a finding for each route.
+    return change_pb2.ChangePlan(findings=({name: getattr(each, name) for name in _FIELDS} for each in findings))
 
 
 def report(call: Call, findings: Sequence[Finding]) -> None:
     """Adds findings to the call's trailers, as many as fit."""
     for each in findings:
-        if len(call.findings) + len(each.message) > _TRAILER_BYTES_MAX:  # spares encoding one for each of many routes
-            continue
         # Concatenated messages parse as one, with the items of both.
         data = plan_message([each]).SerializeToString()
-        if data not in call.findings and len(call.findings) + len(data) <= _TRAILER_BYTES_MAX:
+        if len(call.findings) + len(data) <= _TRAILER_BYTES_MAX and data not in call.findings:
             call.findings += data
             call.context.set_trailing_metadata((*call.hints, (FINDINGS_TRAILER, call.findings)))
