@@ -16,6 +16,7 @@ from cloudless.testing.sim_workflow.profile import FAULTS, Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
 from cloudless.testing.soak import variations
 from cloudless.testing.waiting import eventually
+from cloudless.workflow import batches
 
 CALM = Profile(coordinators=1, faults=(), stalls=0.0, fault_phase_s=10.0)
 STEADY = BatchProfile(items=60, item_s=1.0, slowness=(1.0, 1.0), device_faults=())
@@ -79,6 +80,30 @@ def test_items_that_were_fetched_ahead_do_not_stay_behind_hung_ones():
         await running
 
     assert run_seed(0, profile=CALM, script=script).violation == ""
+
+
+@pytest.mark.parametrize("item_s", [0.01, 0.2])
+def test_an_idle_slot_starts_a_late_item_at_once_however_far_its_node_fetches_ahead(item_s):
+    async def script(fabric):
+        # The hung item keeps the batch's container, as a client with --halt does by sending items one by one.
+        batch = Batch(fabric, replace(STEADY, items=20, item_s=item_s, slowness=(1.0,), hung=("0",)))
+        running = asyncio.create_task(batch.run())
+        await eventually(lambda: len(batch.starts) == 20, timeout_s=600)
+        for text in map(str, range(20, 25)):
+            await asyncio.sleep(0.7)
+            await batch.start_page([text])
+            await asyncio.sleep(0.3)
+            assert text in batch.starts
+        await running
+
+    assert run_seed(0, profile=CALM, script=script).violation == ""
+
+
+def test_a_node_with_many_slots_holds_no_more_items_than_it_can_renew(monkeypatch):
+    monkeypatch.setattr(batches, "HELD_MAX", 100)  # so that a short batch reaches the limit
+    violation, counts, _ = simulate(replace(STEADY, items=600, item_s=0.1, slowness=(1.0,), slots=16))
+    assert violation == ""
+    assert counts["items"] == 600
 
 
 def test_a_device_that_fails_what_others_complete_gets_no_more_items():

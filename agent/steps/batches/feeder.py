@@ -223,12 +223,17 @@ class Feeder:
         running = self._running.values()
         return all(held.ran_s >= STALL_S and not held.speculative for held in running) and len(running) >= self.slots()
 
-    def _wanted(self) -> int:
-        """No more while results pile up, as when the coordinators are away. The slot of a copy counts as free."""
+    def _lacking(self) -> int:
+        """Returns how many more items would fill the slots and the queue before them. The slot of a copy counts as
+        free. It lacks none while results pile up, as when the coordinators are away."""
         room, at_work = self.slots() + self._ahead(), self._staging + len(self._ready) + len(self._running)
         if not self.is_active() or self.shortage() or len(self._held) - at_work > 3 * room:
             return 0
-        return max(0, min(room - at_work + len(self._copies()) - self._asked, batches.EXCHANGE_MAX))
+        return room - at_work + len(self._copies()) - self._asked
+
+    def _wanted(self) -> int:
+        """Returns how many items to ask for. Coordinators refuse an exchange that names more than their limits."""
+        return max(0, min(self._lacking(), batches.EXCHANGE_MAX, batches.HELD_MAX - len(self._held) - self._asked))
 
     def _copies(self) -> list[_Held]:
         """The speculative copies that have a slot, the oldest first."""
@@ -442,8 +447,9 @@ class Feeder:
         while True:
             await self._to_poll.wait()
             self._to_poll.clear()
+            has_free_slot = self._wanted() > 0 and self._lacking() > self._ahead()
             # Until a result is delivered, the node does not know how long a copy would take.
-            if not (self._starved and self._wanted() > self._ahead()) or self._estimates.awaits_first_cost:
+            if not (self._starved and has_free_slot) or self._estimates.awaits_first_cost:
                 continue
             request = pb.ExchangeItemsRequest(replica_id=self.replica_id, limit=1, wait_ms=POLL_MS)
             if self._staging + len(self._running) < self.slots() and (typical := self._estimates.typical()):

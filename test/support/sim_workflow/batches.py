@@ -53,6 +53,7 @@ class BatchProfile:
     at_most_once: bool = False
     hung: tuple[str, ...] = ()  # the items that take `HUNG_S` on every device
     flaky: str = ""  # the item whose first attempt fails, after `FLAKY_S`
+    slots: int = 2  # of each device
 
 
 def draw(rng: random.Random) -> BatchProfile:
@@ -89,7 +90,7 @@ class Device(Host):
             self.each,
             self.batch.runner(self),
             exchange=self._exchange,
-            slots=lambda: 2,
+            slots=lambda: self.batch.profile.slots,
             is_active=lambda: not self.is_paused,
         )
         await self._feeder.run()
@@ -149,7 +150,7 @@ class Runner:
     """Implements `feeder.Runner`."""
 
     problem = ""
-    ahead_max = 96
+    ahead_max = 4000  # as for a project without files
 
     def __init__(self, device: Device) -> None:
         self._device, self._entries, self.rng = device, device.entries, device.rng
