@@ -10,7 +10,7 @@ from typing import Final
 
 from cloudless.batch import definition, halting, pages, paths, runs, slots, submission
 from cloudless.batch.collection import Collector
-from cloudless.batch.model import MapOptions, MapSummary, Observer
+from cloudless.batch.model import COLLECTING, MapOptions, MapSummary, Observer
 from cloudless.batch.nodes import NodeWatch
 from cloudless.batch.remote import Remote
 from cloudless.batch.supply import Supply
@@ -25,6 +25,7 @@ POLL_S_PER_RUN: Final = 0.02
 PAGES_MAX: Final = 1000  # live runs of one batch
 RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result is lost, while no other succeeds
 SLOTS_PERIOD_S: Final = 5.0
+_ENDING_S_MAX: Final = 5.0
 _RELAYED_BYTES_NOTED: Final = 32 * 2**20
 _LIMITS: Final = "the container of a batch has limits only with --jobs, together with --cpu and --memory"
 _IS_RELAYED: Final = (
@@ -72,8 +73,12 @@ class Driver:
         """Takes over the runs of an earlier call. What has failed in those is missing, and runs again."""
         self._pages = list(runs.existing(self._remote))
         has_other_settings = self._apply_settings()
+        # Collecting may take long, and an interrupt meanwhile must not leave the live runs without their files.
+        self._summary.is_submitted = any(each.is_live for each in self._pages)
+        self._summary.needs_client = any(each.is_live and each.on_demand for each in self._pages)
         failed: dict[str, runs.Outcome] = {}
         for page in self._pages:
+            self._activity(COLLECTING)
             found = runs.outcomes(self._remote, page)
             self._take([each for each in found if not each.code])
             failed |= {each.key: each for each in found if each.code and each.code != batches.INPUT_MISSING}
@@ -91,9 +96,7 @@ class Driver:
             )
         for page in [each for each in self._pages if not each.is_live]:
             self._retire(page)
-        if any(each.on_demand for each in self._pages):
-            self._submitter.prepare()
-            self._summary.needs_client = bool(self._supplied())
+        self._summary.needs_client = bool(self._supplied())
         if self._pages:
             self._supply.announce()
 
@@ -101,6 +104,7 @@ class Driver:
         """Returns the files that sent items may still need from this machine, and adds them to the supply."""
         found: dict[Span, None] = {}
         for page in (each for each in self._pages if each.on_demand and each.is_live):
+            self._submitter.prepare()
             for planned in filter(None, (self._open.get(page.keys[at]) for at in sorted(page.open))):
                 found |= {} if found else self._supply.shared
                 found |= {self._supply.add(page.groups[0], each): None for each in planned.contents().values()}
@@ -110,12 +114,12 @@ class Driver:
         """Gives the coordinators the files that the sent items need, so that they go on without this machine."""
         if not self._summary.needs_client:
             return
-        spans = self._supplied()
-        size_bytes = sum(each.size for each in spans)
-        if is_interrupted and size_bytes > artifacts.PART_BYTES:
-            what = f"sending up to {size_bytes / 1e6:.0f} MB, so that the batch can go on without this machine"
-            self._observer.note(f"{what}; another Ctrl-C skips that")
         try:
+            spans = self._supplied()
+            size_bytes = sum(each.size for each in spans)
+            if is_interrupted and size_bytes > artifacts.PART_BYTES:
+                what = f"sending up to {size_bytes / 1e6:.0f} MB, so that the batch can go on without this machine"
+                self._observer.note(f"{what}; another Ctrl-C skips that")
             self._supply.store(spans, told=lambda size: self._activity(f"sending: {size / 1e6:.0f} MB"), may_exist=True)
         except CloudlessError as error:
             self._observer.note(f"warning: the coordinators do not have all inputs: {error.message}")
@@ -285,9 +289,13 @@ class Driver:
             )
 
     def _clean_up(self) -> None:
-        """A run ends with its last item, but the client may read the two apart."""
+        """Deletes the runs that have ended. A run ends a moment after its last item, so it waits for that."""
+        deadline_s = time.monotonic() + _ENDING_S_MAX
         for page in list(self._pages):
             runs.outcomes(self._remote, page)
+            while page.is_live and not page.open and time.monotonic() < deadline_s:
+                time.sleep(POLL_S)
+                runs.outcomes(self._remote, page)
             if not page.is_live:
                 self._retire(page)
         runs.delete_workflow(self._remote, [artifacts.SHARED_GROUP])

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 if TYPE_CHECKING:  # every client imports this module, and few run a batch
     from cloudless.batch.inputs import Input
 
 Existing: TypeAlias = Literal["refuse", "keep", "overwrite"]
+COLLECTING: Final = "collecting earlier results"  # the activity of a repeated command, before its items run
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -104,7 +104,9 @@ def existing(remote: Remote) -> Iterator[Page]:
     for each in _listed(remote):
         with contextlib.suppress(NotFound, msgspec.DecodeError):  # deleted meanwhile, or not started by a batch
             run = _get(remote, each.id)
-            yield _page(run, msgspec.json.decode(run.input_json, type=_Input))
+            page = _page(run, msgspec.json.decode(run.input_json, type=_Input))
+            page.is_live = run.phase in _LIVE
+            yield page
 
 
 def outcomes(remote: Remote, page: Page) -> list[Outcome]:

@@ -13,11 +13,14 @@ import subprocess
 import urllib.request
 from collections import Counter
 from pathlib import Path
+from unittest.mock import Mock
 
 import psutil
 import pytest
 
-from cloudless.client import AsyncClient, MapOptions
+from cloudless.api import rpc
+from cloudless.batch.remote import Remote
+from cloudless.client import AsyncClient, Client, MapOptions
 from cloudless.ctl.terminal import signals
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.package_files import wheel
@@ -158,6 +161,54 @@ def test_ctrl_c_hands_the_inputs_over_and_after_a_kill_the_same_command_finishes
     assert moved(pool, *command)[0]["sentDirectly"] == 0
     assert are_copies(24)
     assert pool.fabric.get("workflows") == []
+
+
+def test_ctrl_c_hands_the_inputs_over_while_a_repeat_collects_earlier_results(pool):
+    inputs(6, MB)
+    options = MapOptions(node_selector={"node": "server"}, jobs=1, at_most_once=True)
+
+    def run(on_result):
+        with Client.from_context(config_file=pool.fabric.context_file) as client:
+            files = sorted(Path("in").iterdir())
+            return client.map(files, ["sleep 0.5; wc -c <{}"], options=options, on_result=on_result)
+
+    # Without a results directory, the second call begins with the result that ended the first.
+    for ending in (SystemExit, KeyboardInterrupt):
+        with pytest.raises(ending):
+            run(Mock(side_effect=ending))
+    until(lambda: {each["phase"] for each in pool.fabric.get("runs")} != {"Running"}, timeout_s=120)
+    summary = run(Mock())
+    assert (summary.succeeded, summary.traffic.sent_directly) == (6, 0)
+
+
+def test_a_batch_is_deleted_although_its_run_ends_later_than_its_last_item(pool, monkeypatch):
+    call, late_reads = Remote.call, iter(range(4))
+
+    def lagging(remote, method, request):
+        response = call(remote, method, request)
+        if (
+            method is rpc.ListWorkflowRunHistory
+            and response.phase == "Succeeded"
+            and next(late_reads, None) is not None
+        ):
+            response.phase = "Running"
+        return response
+
+    monkeypatch.setattr(Remote, "call", lagging)
+    with Client.from_context(config_file=pool.fabric.context_file) as client:
+        assert client.map(["a"], ["echo"], results=Path("out")).succeeded == 1
+    assert pool.fabric.get("workflows") == pool.fabric.get("runs") == []
+
+
+def test_a_background_job_of_a_script_ignores_ctrl_c(pool):
+    inputs(4, MB)
+    command = ("in/*", *SERVER, "-j", "1", "--results", "out", "--", "sleep 0.5; cp {} copy")
+    # A shell without job control starts its background jobs so.
+    with pool.start(*command, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_IGN)) as client:
+        until(lambda: list(Path("out").glob("in/*")), timeout_s=120)
+        client.send_signal(signal.SIGINT)
+        assert client.wait(timeout=120) == 0, client.stderr.read()
+    assert are_copies(4)
 
 
 def test_a_cancelled_call_says_that_its_batch_lacks_files(pool, caplog):

@@ -7,7 +7,7 @@ import sys
 from collections import deque
 from typing import Any, Final
 
-from cloudless.batch.model import MapResult, MapSummary, Observer
+from cloudless.batch.model import COLLECTING, MapResult, MapSummary, Observer
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.table import safe
@@ -82,7 +82,9 @@ class Display(Observer):
         self.summary, now_ms = summary or self.summary, self._app.clock.monotonic_ms()
         if summary is not None:
             self._name_logs(summary)
-        line = text if summary is None else status_line(summary, self._rate(summary, now_ms), text)
+        # Earlier results come faster than items run, so they must not count for the time that is left.
+        per_s = 0.0 if summary is None or text == COLLECTING else self._rate(summary, now_ms)
+        line = text if summary is None else status_line(summary, per_s, text)
         self._progress.show(line)
         if not self._progress.is_live and now_ms - self._logged_ms >= LOG_EVERY_MS:
             self._logged_ms = now_ms

@@ -3,15 +3,15 @@
 from pathlib import Path
 from unittest.mock import Mock
 
-from cloudless.batch.model import MapResult, MapSummary, RunningItem
+from cloudless.batch.model import COLLECTING, MapResult, MapSummary, RunningItem
 from cloudless.ctl.commands.map.display import Display, status_line
 
 SLOW = [RunningItem("videos/of/last/summer/a b.mov", "pi", 75.0), RunningItem("b.mov", "laptop", 1.0)]
 
 
-def display_with(notes):
+def display_with(notes, now_ms=lambda: 0):
     app = Mock(note=notes.append, namespace="lab", environment={}, context=Mock(namespace="default"))
-    app.clock.monotonic_ms.return_value, app.settings.flags = 0, {}
+    app.clock.monotonic_ms, app.settings.flags = now_ms, {}
     return Display(app, keeps=False)
 
 
@@ -20,6 +20,16 @@ def test_the_bar_names_slow_items_and_estimates_no_time_for_stragglers():
     assert waiting.endswith("4/10  1.0/s  6s left  slowest: ...f/last/summer/a b.mov (pi, 1m15s)")
     ending = status_line(MapSummary("b", 10, succeeded=8, slowest=SLOW), 1.0, "")
     assert ending.endswith("8/10  2 running  slowest: ...f/last/summer/a b.mov (pi, 1m15s)")
+
+
+def test_earlier_results_do_not_shorten_the_time_that_is_left():
+    now_ms = Mock(return_value=0)
+    display = display_with([], now_ms)
+    display._progress = Mock()
+    for seconds, succeeded, activity in ((0, 0, COLLECTING), (1, 900, ""), (51, 950, "")):
+        now_ms.return_value = seconds * 1000
+        display.activity(MapSummary("b", 1000, succeeded=succeeded), activity)
+    assert display._progress.show.call_args.args[0].endswith("950/1000  1.0/s  50s left")
 
 
 def test_the_command_that_follows_an_item_is_told_once_when_one_is_slow():
