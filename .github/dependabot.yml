@@ -1,4 +1,4 @@
-# workflows/constraints.yml updates the Python pins. sdk/go stays on versions that build with Go 1.18.
+# workflows/constraints.yml updates the Python pins.
 version: 2
 updates:
   - package-ecosystem: github-actions
@@ -15,3 +15,7 @@ updates:
     groups:
       minor:
         update-types: [minor, patch]
+  - package-ecosystem: gomod
+    directory: /sdk/go
+    schedule:
+      interval: weekly

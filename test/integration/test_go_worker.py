@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -12,7 +11,7 @@ import pytest
 from cloudless.client import AsyncClient
 from cloudless.core.model import Role
 from cloudless.testing.coordinator import running_coordinator
-from cloudless.testing.missing import missing
+from cloudless.testing.missing import require_toolchain
 
 pytestmark = [pytest.mark.xdist_group("go"), pytest.mark.timeout(900)]
 
@@ -32,8 +31,7 @@ spec:
 
 
 def go(*arguments: str) -> str:
-    if shutil.which("go") is None:
-        missing("Go: run scripts/setup --dev --system")
+    require_toolchain("go")
     done = subprocess.run([ROOT / "scripts/go", *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
+from pathlib import Path
 from typing import NoReturn
 
 import pytest
@@ -20,3 +22,12 @@ def missing(reason: str, *, of_containerd: bool = False) -> NoReturn:
 def require_program(name: str) -> str:
     """The program's path. An ordinary user's PATH lacks the directories of system programs."""
     return shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin") or missing(f"{name} is not installed")
+
+
+def require_toolchain(name: str) -> str:
+    """Returns the path of a `node` or `go` that is new enough for this project, and installs one if necessary."""
+    script = Path(__file__).resolve().parents[2] / "scripts/toolchain"
+    done = subprocess.run([script, name], capture_output=True, text=True, check=False)
+    if done.returncode:
+        missing(f"{name} is missing or too old, and could not be installed: {done.stderr[-200:]}")
+    return str(Path(done.stdout.strip(), name))

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"strconv"
@@ -33,7 +34,7 @@ const (
 type Client struct {
 	config    Config
 	transport *http.Transport
-	current   int32 // the index of the coordinator that answered last
+	current   atomic.Int32 // the index of the coordinator that answered last
 }
 
 // NewClient checks the configuration and its files. It connects with the first call.
@@ -106,13 +107,10 @@ func (c *Client) call(ctx context.Context, verb string, request fields, answer a
 	}
 	count := len(c.config.Coordinators)
 	for backoff := firstBackoff; ; backoff *= 2 {
-		if backoff > maxBackoff {
-			backoff = maxBackoff
-		}
-		// The clock spreads the retries of many workers; math/rand is not seeded before Go 1.20.
-		delay := backoff/2 + time.Duration(time.Now().UnixNano())%(backoff/2)
-		first, untrusted := int(atomic.LoadInt32(&c.current)), 0
-		for offset := 0; offset < count; offset++ {
+		backoff = min(backoff, maxBackoff)
+		delay := backoff/2 + rand.N(backoff/2) // spreads the retries of many workers
+		first, untrusted := int(c.current.Load()), 0
+		for offset := range count {
 			index := (first + offset) % count
 			var asked time.Duration
 			asked, err = c.send(ctx, c.config.Coordinators[index], verb, body, answer, wait)
@@ -120,7 +118,7 @@ func (c *Client) call(ctx context.Context, verb string, request fields, answer a
 			case err != nil && ctx.Err() != nil:
 				return ctx.Err()
 			case !transient(err):
-				atomic.StoreInt32(&c.current, int32(index))
+				c.current.Store(int32(index))
 				return err
 			case errors.As(err, &x509.UnknownAuthorityError{}) || errors.As(err, &x509.HostnameError{}):
 				untrusted++
@@ -179,8 +177,7 @@ func (c *Client) send(ctx context.Context, address, verb string, body []byte, an
 }
 
 func transient(err error) bool {
-	var refusal *APIError
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*APIError](err); ok {
 		return refusal.Status == 429 || refusal.Status == 499 || refusal.Status >= 502
 	}
 	return err != nil

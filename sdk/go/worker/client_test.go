@@ -81,7 +81,7 @@ func TestItFailsOverRetriesAndStaysWithTheCoordinatorThatAnswered(t *testing.T) 
 }
 
 func TestARefusedOutputFailsTheTaskAndARefusedPollEndsTheWorker(t *testing.T) {
-	var polls int32
+	var polls atomic.Int32
 	failed := make(chan string, 1)
 	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -91,7 +91,7 @@ func TestARefusedOutputFailsTheTaskAndARefusedPollEndsTheWorker(t *testing.T) {
 			body, _ := io.ReadAll(r.Body)
 			failed <- string(body)
 			fmt.Fprint(w, "{}")
-		case atomic.AddInt32(&polls, 1) == 1:
+		case polls.Add(1) == 1:
 			fmt.Fprint(w, `{"tasks": [{"id": {"runId": "9007199254740993"}}]}`)
 		default:
 			http.Error(w, `{"error": {"reason": "RoleRequired"}}`, 403)

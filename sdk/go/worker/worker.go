@@ -74,10 +74,7 @@ func (w Worker) poll(ctx, working context.Context, running *sync.WaitGroup) erro
 		case <-ctx.Done():
 			return nil
 		}
-		limit := cap(slots) - len(slots)
-		if limit > maxPolled {
-			limit = maxPolled
-		}
+		limit := min(cap(slots)-len(slots), maxPolled)
 		tasks, err := w.Service.Poll(ctx, Poll{Type: w.Type, Worker: w.Name, Limit: limit, Lease: w.Lease, Wait: pollWait})
 		if err != nil && ctx.Err() == nil {
 			return fmt.Errorf("cannot poll for tasks of type %s: %w", w.Type, err)

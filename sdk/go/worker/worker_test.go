@@ -11,6 +11,7 @@ import (
 
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/embedded"
 
 	"cloudless.dev/sdk/worker"
 	"cloudless.dev/sdk/workertest"
@@ -59,7 +60,7 @@ func TestOutcomes(t *testing.T) {
 func TestItRunsAsManyTasksAtOnceAsItMay(t *testing.T) {
 	fake, started, release := workertest.New(), make(chan struct{}, 4), make(chan struct{})
 	var jobs []*workertest.Job
-	for i := 0; i < 4; i++ {
+	for i := range 4 {
 		jobs = append(jobs, fake.Add(task, i))
 	}
 	defer start(t, worker.Worker{Service: fake, Concurrency: 3, Handler: func(context.Context, worker.Task) (any, error) {
@@ -67,7 +68,7 @@ func TestItRunsAsManyTasksAtOnceAsItMay(t *testing.T) {
 		<-release
 		return nil, nil
 	}})()
-	for i := 0; i < 3; i++ {
+	for range 3 {
 		<-started
 	}
 	if left, _ := fake.Poll(context.Background(), worker.Poll{Type: "t", Limit: 4}); len(left) != 1 {
@@ -128,16 +129,24 @@ func TestAfterTheGraceATaskIsGivenBackAndNotFailed(t *testing.T) {
 	}
 }
 
-// recorder is a tracer provider, its tracer and its one span.
+// provider has one tracer.
+type provider struct {
+	embedded.TracerProvider
+	only trace.Tracer
+}
+
+func (p provider) Tracer(string, ...trace.TracerOption) trace.Tracer { return p.only }
+
+// recorder is a tracer and its one span.
 type recorder struct {
+	embedded.Tracer
 	trace.Span
 	name, status string
 	ended        int32
 }
 
-func (r *recorder) Tracer(string, ...trace.TracerOption) trace.Tracer { return r }
-func (r *recorder) SetStatus(_ codes.Code, text string)               { r.status = text }
-func (r *recorder) End(...trace.SpanEndOption)                        { atomic.AddInt32(&r.ended, 1) }
+func (r *recorder) SetStatus(_ codes.Code, text string) { r.status = text }
+func (r *recorder) End(...trace.SpanEndOption)          { atomic.AddInt32(&r.ended, 1) }
 func (r *recorder) Start(ctx context.Context, name string, _ ...trace.SpanStartOption) (context.Context, trace.Span) {
 	r.name, r.Span = name, trace.SpanFromContext(ctx)
 	return trace.ContextWithSpan(ctx, r), r
@@ -146,7 +155,7 @@ func (r *recorder) Start(ctx context.Context, name string, _ ...trace.SpanStartO
 func TestATaskHasASpanInTheTraceOfItsRun(t *testing.T) {
 	fake, spans, id := workertest.New(), &recorder{}, strings.Repeat("ab", 16)
 	job := fake.Add(worker.Task{Type: "t", Traceparent: "00-" + id + "-0123456789abcdef-01"}, nil)
-	stop := start(t, worker.Worker{Service: fake, TracerProvider: spans, Handler: func(ctx context.Context, _ worker.Task) (any, error) {
+	stop := start(t, worker.Worker{Service: fake, TracerProvider: provider{only: spans}, Handler: func(ctx context.Context, _ worker.Task) (any, error) {
 		return nil, worker.BusinessError("Declined", trace.SpanContextFromContext(ctx).TraceID().String())
 	}})
 	seen := job.Result().Failure.Message
