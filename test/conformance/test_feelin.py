@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import json
 import math
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from cloudless.testing.missing import missing
+from cloudless.testing.missing import missing, require_toolchain
 from cloudless.testing.workflow.expressions import DATA, FEEL, evaluated, generate
 from cloudless.workflow.engine.model.graph import Language
 
@@ -34,10 +33,10 @@ DIFFERENCES: list[tuple[str, Any, str]] = [
 
 
 def feelin(texts: list[str]) -> list[Any]:
-    if not shutil.which("node") or not (ROOT / "node_modules/feelin").is_dir():
+    if not (ROOT / "node_modules/feelin").is_dir():
         missing("feelin is not installed; run scripts/install-node-tools")
     given = json.dumps({"data": DATA, "texts": texts})
-    command = ["node", "--input-type=module", "--eval", SCRIPT]
+    command = [require_toolchain("node"), "--input-type=module", "--eval", SCRIPT]
     done = subprocess.run(command, input=given, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return list(json.loads(done.stdout))

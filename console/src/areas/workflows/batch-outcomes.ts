@@ -55,7 +55,7 @@ async function readOn(run: Run, before: RunOutcomes | undefined, signal: AbortSi
   const [ended, failedOn] = [new Map(before?.ended), new Map(before?.failedOn)];
   const types = ["step.succeeded", "step.failed", "attempt.failed"];
   let after = before?.after ?? "0";
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const page = await call("ListWorkflowRunHistory", { ...key, types, after, pageSize: 1000 }, signal);
     for (const record of page.records) {
       const [detail, index] = [(record.detail ?? {}) as Detail, Number(record.index)];

@@ -27,7 +27,7 @@ interface SchemaFormProps {
 /** Decides only which branch of a schema to show. This library interprets schemas, so it needs no eval. */
 const VALIDATOR: ValidatorType = {
   isValid: (schema, value) =>
-    value !== undefined && new Validator(plain(schema) as Schema, "2020-12").validate(plain(value)).valid,
+    value !== undefined && new Validator(plain(schema) as Schema).validate(plain(value)).valid,
   rawValidation: () => ({}),
   validateFormData: () => ({ errors: [], errorSchema: {} }),
 };
