@@ -7,7 +7,8 @@ are extensions, and need Python's headers, too: docs/adr/0038-http2-server.md an
 
 from typing import Any, Final
 
-_FLAGS: Final = ["-std=gnu11", "-Wall", "-Wextra", "-fvisibility=hidden"]
+# C23, under the name that the GCC 12 of Debian 12 and Raspberry Pi OS 12 knows too.
+_FLAGS: Final = ["-std=gnu2x", "-Wall", "-Wextra", "-fvisibility=hidden"]
 EXTENSIONS: Final[list[dict[str, Any]]] = [
     {
         "name": "cloudless.agent.overlay._fastpath",

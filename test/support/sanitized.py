@@ -12,7 +12,7 @@ from typing import Final
 
 _ROOT: Final = Path(__file__).parents[2]
 _OPTIONS: Final = (
-    *("-std=gnu11", "-O1", "-g", "-Wall", "-Wextra", "-Wconversion", "-Wno-sign-conversion", "-Werror"),
+    *("-std=gnu2x", "-O1", "-g", "-Wall", "-Wextra", "-Wconversion", "-Wno-sign-conversion", "-Werror"),
     *("-fsanitize=address,undefined", "-fno-sanitize-recover=all", "-fPIC", "-shared"),
 )
 _SETTINGS: Final = "detect_leaks=0:quarantine_size_mb=64"  # Python's own leaks would be counted
