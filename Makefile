@@ -39,7 +39,7 @@ test: ## Lint, the fast tests and, as root, one real fabric [ALL=1: the whole ga
 	@scripts/setup --dev --system $(if $(filter-out 0,$(ALL))$(CI)$(filter slow fabrics,$(ONLY)),,--quick)
 	@scripts/test $(if $(ONLY),--only $(ONLY))
 
-test-hosts: setup-dev ## Other hosts: QEMU guests, gVisor, booted fleets, the newest Python (root) [ONLY="PART..."; see scripts/test-hosts]
+test-hosts: setup-dev ## Other hosts: QEMU guests, gVisor, booted fleets, the oldest Python (root) [ONLY="PART..."; see scripts/test-hosts]
 	@scripts/test-hosts $(ONLY)
 
 release: ## Build and sign a release in dist/latest: bundles, wheel, sdist, SBOM [ARCH="amd64 arm64"]

@@ -5,7 +5,7 @@
 #
 # Published ports are bound to loopback.
 #
-# BASE_IMAGE overrides the base image, for hosts that cannot pull python:3.11-slim-bookworm.
+# BASE_IMAGE overrides the base image, for hosts that cannot pull python:3.14-slim-bookworm.
 
 x-logging: &logging
   driver: json-file
@@ -16,7 +16,7 @@ x-logging: &logging
 x-build: &build
   context: .
   dockerfile: deployments/docker/Dockerfile
-  args: {BASE_IMAGE: "${BASE_IMAGE:-python:3.11-slim-bookworm}"}
+  args: {BASE_IMAGE: "${BASE_IMAGE:-python:3.14-slim-bookworm}"}
 
 x-health: &health
   interval: 5s

@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the oldest supported version, and the gate's
+          python-version-file: .python-version
       - id: refresh
         run: |
           PYTHON=python scripts/refresh-constraints

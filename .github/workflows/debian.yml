@@ -10,7 +10,7 @@ on:
         required: true
       image:
         type: string
-        default: debian:12
+        default: python:3.14-bookworm # Debian 12, with the version of .python-version
       variables:
         description: Variables of the Makefile, as NAME=VALUE with spaces between them
         type: string

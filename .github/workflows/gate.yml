@@ -45,7 +45,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
           architecture: ${{ matrix.architecture }}
       - run: python -m pip install -c constraints/constraints.txt '.[host]' hypothesis pytest pytest-asyncio pytest-timeout
       # conftest.py needs Linux. With -P, the tests use the installed package.

@@ -28,7 +28,6 @@ jobs:
     uses: ./.github/workflows/debian.yml
     with:
       target: test-hosts
-      image: python:3.14-bookworm # Debian 12, with the interpreter that scripts/test-python needs
       minutes: 180
 
   audit:

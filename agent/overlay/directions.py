@@ -22,7 +22,8 @@ class Directions:
 
     async def ask(self, node_id: str, send: Callable[[bytes], None]) -> list[str]:
         """The addresses that this peer knows; none if it has no session, or is of an older release."""
-        answer = self._asked[node_id] = asyncio.get_running_loop().create_future()
+        answer: asyncio.Future[list[str]] = asyncio.get_running_loop().create_future()
+        self._asked[node_id] = answer
         try:
             send(packets.WHERE)
             return await asyncio.wait_for(answer, _TIMEOUT_S)

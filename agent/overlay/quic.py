@@ -86,6 +86,9 @@ class _NoPacer:
     def update_rate(self, congestion_window: int, smoothed_rtt: float) -> None:
         """No effect."""
 
+    def update_max_datagram_size(self, *, max_datagram_size: int) -> None:
+        """No effect."""
+
 
 class MeshConfiguration(QuicConfiguration):
     own: Credentials
@@ -279,6 +282,6 @@ def rtt_s(connection: QuicConnection) -> float:
 
 def why_closed(connection: QuicConnection) -> str:
     """The close reason given by either side, or an empty string. It may come from an unauthenticated peer."""
-    event = connection._close_event
+    event = connection.closing_event
     reason = event.reason_phrase if event is not None else ""
     return "".join(letter for letter in reason[:_REASON_LENGTH_MAX] if letter.isprintable())

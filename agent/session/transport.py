@@ -113,8 +113,9 @@ class Connection:
     async def secret(self, namespace: str, name: str, replica_id: str) -> pb.GetSecretDataResponse:
         """Raises as `pull_credentials` does."""
         request = pb.GetSecretDataRequest(namespace=namespace, name=name, replica_id=replica_id)
-        answer: pb.GetSecretDataResponse
-        answer = await self._ask(self._stub.GetSecretData, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
+        answer: pb.GetSecretDataResponse = await self._ask(
+            self._stub.GetSecretData, request, timeout_s=_SECRET_DATA_TIMEOUT_S
+        )
         return answer
 
     async def secret_revisions(self, uses: Sequence[tuple[str, str, str]]) -> list[int]:

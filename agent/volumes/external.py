@@ -222,7 +222,7 @@ class ExternalVolumes:
                 fields = dict(json.loads(path.read_bytes()))
                 if fields["format"] > _FORMAT:
                     raise OSError(errno.ENOTSUP, f"{path} needs a newer agent; upgrade it")
-                self._records[uid] = _Record(**fields | {"anchor": fields["anchor"] and Anchor(**fields["anchor"])})
+                self._records[uid] = _Record(**{**fields, "anchor": fields["anchor"] and Anchor(**fields["anchor"])})
             except (ValueError, LookupError, TypeError):
                 raise OSError(errno.EINVAL, f"{path} is damaged; delete the volume and create it again") from None
         return self._records[uid]

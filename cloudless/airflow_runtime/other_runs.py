@@ -168,7 +168,7 @@ def triggering_events(own: Any) -> list[dict[str, Any]]:
 
 
 def _events(request: Any, events: list[dict[str, Any]]) -> Any:
-    found = [
+    found: list[dict[str, Any]] = [
         each | {"id": fabric.milliseconds(at), "asset": each["asset"] | {"group": "asset"}, "created_dagruns": []}
         for each in map(shown, events)
         if (at := datetime.fromisoformat(each["timestamp"])) and (request.after or at) <= at <= (request.before or at)

@@ -151,7 +151,8 @@ class _Selection:
         ]
         imported = _imported(mentions.imports_of(payload.script), payload.script.parent) if payload.script else ()
         self._take_scripts([*scripts, *modules])
-        payload.stated = set(map(os.path.abspath, (*files, *modules, *imported))) & set(self._tree.files.values())
+        payload.stated = {os.path.abspath(str(each)) for each in (*files, *modules, *imported)}
+        payload.stated &= set(self._tree.files.values())
 
     def _take_scripts(self, scripts: Iterable[Path]) -> None:
         todo = list(scripts)

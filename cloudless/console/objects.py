@@ -96,7 +96,7 @@ def _link(exchange: Exchange, place: dict[str, Any]) -> web.Response:
 async def download(host: Host, request: web.BaseRequest) -> web.StreamResponse:
     cookie = sessions.cookie(request, sessions.SESSION)
     text = sessions.unseal(host.secret(), _LINK, cookie, request.query.get("ticket", ""))
-    credential, expires_at_s, place = json.loads(text) if text else ("", 0, {})
+    credential, expires_at_s, place = json.loads(text or '["", 0, {}]')
     if time.time() > expires_at_s:
         raise PermissionDenied(
             "the link has expired, or belongs to another login", reason="LinkExpired", remedy="download it again"

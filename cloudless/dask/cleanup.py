@@ -114,7 +114,7 @@ def delete_abandoned(send: Callable[[Call], Any], namespace: str) -> None:
 def delete_patiently(context: dict[str, Any], namespace: str, name: str) -> None:
     """The work of the guard."""
     deadline_s = time.monotonic() + _PATIENCE_S
-    with Client(Context(**context | {"coordinators": tuple(context["coordinators"])})) as client:
+    with Client(Context(**{**context, "coordinators": tuple(context["coordinators"])})) as client:
         while time.monotonic() < deadline_s:
             with contextlib.suppress(CloudlessError):
                 delete(Remote(client._transport.send, namespace, name))

@@ -18,7 +18,7 @@ from typing import Final
 from cloudless.errors import FailedPrecondition
 from cloudless.host.extras import install_command
 
-PINS: Final = {"uv": "uv==0.13.15", "rattler": "py-rattler==0.30.0"}  # by module; as in constraints.txt
+PINS: Final = {"uv": "uv==0.14.1", "rattler": "py-rattler==0.30.2"}  # by module; as in constraints.txt
 
 
 def cache_directory(name: str) -> Path:

@@ -16,24 +16,24 @@ from typing import Final
 from cloudless.host_program.home import ARCHIVE
 from cloudless.identity.join_line import MACOS, WINDOWS
 
-PYTHON: Final = "3.13"
+PYTHON: Final = "3.14"
 _WHEELS: Final = "https://files.pythonhosted.org/packages"
 _UV: Final = {  # the path below _WHEELS and the SHA-256 digest, by the machine's name for its CPU
     "arm64": (
-        "11/e6/4aa347863e6dfd61e834e529ea8b0d16e357cc798ced8af406cc13cb1f35/uv-0.13.15-py3-none-macosx_11_0_arm64.whl",
-        "ad07db18d9b73584fdd080232756121175c8444f09a1c2198c5652f5ff28a796",
+        "50/72/f66fb4a716e362b96c8b25d49a7eb8277a8d58ade4ec0d5bd647daafefcd/uv-0.14.1-py3-none-macosx_11_0_arm64.whl",
+        "af572daf13d1b8c83e5cb89e44ce5fd59e38df33a7a65945f9714e7b762f2912",
     ),
     "x86_64": (
-        "56/40/51cc69e0b10352e7904b3fa2e578449d829326d49e7ad29a1d5e0c49673e/uv-0.13.15-py3-none-macosx_10_12_x86_64.whl",
-        "c3ca48aa0e7c8a9af3af6317f4e9c7be139df337a0bb3c6259512cc650f18680",
+        "6a/0d/98fb4da2ceb7c3d6dbf37c366fe60a25bfbabf38f3ffb97f8ea3555ac23d/uv-0.14.1-py3-none-macosx_10_12_x86_64.whl",
+        "4547970fe8d4abd15e4e6b0f7df27d1e1d2fd10279501b04c965d84578d15d53",
     ),
     "ARM64": (
-        "ec/f1/c538715e3d99e2426567d5d5ad551b97f2aef2015f8365502c8c0ab5fbd5/uv-0.13.15-py3-none-win_arm64.whl",
-        "cc51dc81a84f4213d005ba6f81e024da00b7e9ef9730c7f839c357b65ab8f9f1",
+        "12/a6/c7f9ccfade6bf801f906ee72837e5818ac442b641224322f13e0d8c31843/uv-0.14.1-py3-none-win_arm64.whl",
+        "287bd51003a28986380d84baeccf100876e84f311001f90963df8d78fb8abe94",
     ),
     "AMD64": (
-        "c6/3b/0c1e2fe29bb0d87f6ba80b278c70f1d6b773646b548c56e8c99c5e48ac4c/uv-0.13.15-py3-none-win_amd64.whl",
-        "6183584b554ee33119f58fde4fb7b30bbabc31515a8b4f6bcc7933dc9810c97b",
+        "0f/a9/930e960d7fa57a5df554d8043ab675161e6f3b976457b6b93ecdc1b19296/uv-0.14.1-py3-none-win_amd64.whl",
+        "e3a5aa95b90f52e58ce0b9ae0bb35651c576b5ac3086ac761ef08170efb6c469",
     ),
 }
 _PACKAGES: Final = {  # with the digests of their wheels for the same four machines

@@ -120,7 +120,7 @@ class TokenSigner:
             "ca": root_sha256,
             "endpoints": list(endpoints),
         }
-        return jwt.encode(payload, self._key, algorithm=ALGORITHM, headers={"kid": self.key_id})
+        return jwt.encode(payload, jwt.Key.load(self._key, ALGORITHM), headers={"kid": self.key_id})
 
     def verify(self, token: str, *, audience: str, now_ms: int) -> TokenClaims:
         """The claims of a token that this fabric signed, for this audience, not yet expired.
@@ -133,7 +133,7 @@ class TokenSigner:
         if header.get("alg") != ALGORITHM:
             raise TokenRefused("the join token does not use this fabric's signature algorithm", reason="TokenAltered")
         try:
-            jwt.decode(token, self._public, algorithms=[ALGORITHM], options=_SIGNATURE_ONLY)
+            jwt.decode(token, jwt.Key.load(self._public, ALGORITHM), algorithms=[ALGORITHM], options=_SIGNATURE_ONLY)
         except Exception as error:
             # A token of another fabric also fails here. Its unverified claims suffice to report that cause.
             if header.get("kid") != self.key_id:

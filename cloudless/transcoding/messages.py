@@ -146,6 +146,7 @@ def _value(field: FieldDescriptor, name: str, text: str) -> Any:
 
 def _enumerated(field: FieldDescriptor, name: str, text: str) -> int:
     """`undo` stands for ROLLOUT_ACTION_UNDO."""
+    assert field.enum_type is not None
     values = field.enum_type.values_by_name
     prefix = next(iter(values)).removesuffix("UNSPECIFIED")
     value = values.get(text) or values.get(prefix + text.upper())

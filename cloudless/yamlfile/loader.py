@@ -31,6 +31,7 @@ _SURROGATES: Final = re.compile(r"(?<!\\)((?:\\\\)*)\\u([dD][89abAB][0-9a-fA-F]{
 # Characters that JSON allows unescaped, but YAML 1.1 rejects or treats as line breaks.
 _JSON_PLAIN: Final = {code: f"\\u{code:04x}" for code in (*range(0x7F, 0xA0), 0x2028, 0x2029, 0xFEFF, 0xFFFE, 0xFFFF)}
 _STR_TAG: Final = "tag:yaml.org,2002:str"
+_TOO_DEEP: Final = f"values are nested deeper than {DEPTH_MAX} levels", "flatten them"
 _STANDARD_TAGS: Final = tuple(f"tag:yaml.org,2002:{name}" for name in ("bool", "int", "float", "seq", "map"))
 _SECRET_KEYS: Final = ("data", "stringData")
 
@@ -150,6 +151,8 @@ def _join_surrogates(found: re.Match[str]) -> str:
 def _syntax(error: yaml.MarkedYAMLError, file: str) -> Problem:
     mark = error.problem_mark or error.context_mark
     line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
+    if error.problem == "exceeded maximum nesting depth":  # libyaml looks ahead, and may reach its own limit first
+        return Problem(file, line, column, "", *_TOO_DEEP)
     message = error.problem or error.context or "unreadable"
     if error.context and error.problem:
         message = f"{error.problem} {error.context}"
@@ -301,7 +304,7 @@ class _Composer:
 
     def _check_depth(self, depth: int, line: int, column: int) -> None:
         if len(self._stack) + depth > DEPTH_MAX:
-            raise self._refuse(line, column, f"values are nested deeper than {DEPTH_MAX} levels", "flatten them")
+            raise self._refuse(line, column, *_TOO_DEEP)
 
     def _add(self, node: Node) -> None:
         """Puts a complete node where it belongs: as a key, a value, an item, or the document itself."""

@@ -92,7 +92,7 @@ def receive(data_dir: Path, piece: pb.FilePiece) -> int:
 
 
 def _digest(file: BinaryIO) -> str:
-    return hashlib.file_digest(file, "sha256").hexdigest()  # type: ignore[arg-type]
+    return str(hashlib.file_digest(file, "sha256").hexdigest())  # type: ignore[call-overload]
 
 
 def _has_digest(path: Path, sha256: str) -> bool:

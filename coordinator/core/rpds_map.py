@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, overload
 
 from rpds import HashTrieMap
 
 K = TypeVar("K")
 V = TypeVar("V")
+D = TypeVar("D")
 
 _ABSENT: Any = object()
 
@@ -27,12 +28,17 @@ class _Lookup(Generic[K, V]):
     def __getitem__(self, key: K) -> V:
         return self._trie[key]
 
-    def get(self, key: K, default: Any = None) -> Any:
+    @overload
+    def get(self, key: K, /) -> V | None: ...
+
+    @overload
+    def get(self, key: K, default: D, /) -> V | D: ...
+
+    def get(self, key: K, default: Any = None, /) -> Any:
         return self._trie.get(key, default)
 
 
-@Mapping.register
-class Map(_Lookup[K, V]):
+class Map(_Lookup[K, V], Mapping[K, V]):
     """An immutable mapping. `set` and `delete` take O(log n) and return a new one."""
 
     __slots__ = ()
@@ -43,13 +49,13 @@ class Map(_Lookup[K, V]):
     def __iter__(self) -> Iterator[K]:
         return iter(self.keys())
 
-    def keys(self) -> list[K]:
+    def keys(self) -> list[K]:  # type: ignore[override]
         return [key for key, _ in self.items()]
 
-    def values(self) -> list[V]:
+    def values(self) -> list[V]:  # type: ignore[override]
         return [value for _, value in self.items()]
 
-    def items(self) -> list[tuple[K, V]]:
+    def items(self) -> list[tuple[K, V]]:  # type: ignore[override]
         # The arguments that would rebuild the trie are its entries. Its iterators remove each entry from a copy as they
         # go, which takes 20 times as long.
         reduced: Any = self._trie.__reduce__()

@@ -96,11 +96,12 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         self._collection = Collection.of(self.table, derived=self.derived)
         self.kind = self._kind()
         one, many = self.kind.name, self.kind.plural_name
-        self._responses: dict[str, type[Message]] = {
+        self._responses: dict[str, Callable[..., Message]] = {
             verb: GetMessageClass(self.service.methods_by_name[verb + name].output_type)
             for verb, name in (("Put", one), ("Get", one), ("List", many), ("Watch", many), ("Delete", one))
         }
-        record = self._responses["Get"].DESCRIPTOR.fields_by_name[self.kind.singular]
+        record = self.service.methods_by_name["Get" + one].output_type.fields_by_name[self.kind.singular]
+        assert record.message_type is not None
         self._message_type = GetMessageClass(record.message_type)
 
     async def put(self, request: PutRequest, context: Any) -> Message:

@@ -48,7 +48,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     statuses = [one.status for one in ask_all(app) if one.status is not None] if answer.buckets else []
     limit = metadata_survives(statuses)
     if format != "table":
-        data = formats.plain(answer) | {"metadataSurvives": limit}
+        data = {**formats.plain(answer), "metadataSurvives": limit}
         for each, health in zip(data["buckets"], answer.buckets, strict=True):
             each["condition"] = condition(health)
         formats.print_data(app, format, data)

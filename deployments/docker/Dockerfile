@@ -4,7 +4,7 @@
 #   docker build -f deployments/docker/Dockerfile --target device -t cloudless-device .
 #
 # BASE_IMAGE: Debian with Python 3.11 to 3.14. Without registry access, use a private registry or `docker import`.
-ARG BASE_IMAGE=python:3.11-slim-bookworm
+ARG BASE_IMAGE=python:3.14-slim-bookworm
 
 FROM ${BASE_IMAGE} AS build
 WORKDIR /source

@@ -5,7 +5,7 @@ services:
       context: ../..
       dockerfile: deployments/docker/Dockerfile
       target: coordinator
-      args: {BASE_IMAGE: "${BASE_IMAGE:-python:3.11-slim-bookworm}"}
+      args: {BASE_IMAGE: "${BASE_IMAGE:-python:3.14-slim-bookworm}"}
     environment:
       CLOUDLESS_METRICS_LISTEN: 0.0.0.0:9090
       CLOUDLESS_TRACING_OTLP_ENDPOINT: ${CLOUDLESS_TRACING_OTLP_ENDPOINT:-}

@@ -48,7 +48,7 @@ mkdir '/mnt/wsl/docker desktop' && mount -t tmpfs none '/mnt/wsl/docker desktop'
 printf '#!/bin/sh\\n[ $1 = on ] || ! mountpoint -q /mnt/c || umount -l /mnt/c\\n' >/stubs/share && chmod +x /stubs/share
 exec unshare -m sh -c 'mount --move /results /mnt/c && exec "$@"' - "$2" "$3" "$1" "$4" "$5"
 """
-# Python 3.13 does without these two functions, at which Wine 8 aborts.
+# Python does without these two functions, at which Wine 8 aborts.
 FOR_WINE = "import sys, _winapi; sys.modules['_wmi'] = None; vars(_winapi).pop('CopyFile2', None)"
 IGNORE_LOAD = "owner set --when-busy continue"  # the reports have the real load of the machine that runs the tests
 COUNTER = "while :; do sleep 1; done # counted"

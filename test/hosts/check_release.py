@@ -91,7 +91,7 @@ def test_a_bundle_loads_its_native_code_and_does_not_change(built, unpack, archi
     tree = unpack(built, architecture)
     python = [tree / "bin/python"]
     if architecture == "arm64":
-        python = [shutil.which("qemu-aarch64-static"), "-L", "/usr/aarch64-linux-gnu", tree / "bin/python3.13"]
+        python = [shutil.which("qemu-aarch64-static"), "-L", "/usr/aarch64-linux-gnu", tree / "bin/python3.14"]
     assert output(*python, "-c", PROBE, env={}, cwd="/").strip() == metadata.load(built).build
     assert output("find", tree, "-type", "f", "-newermt", "2001-01-01") == ""
 
@@ -138,7 +138,7 @@ def test_the_core_extras_have_wheels_for_musl(tools, machine):
 def test_the_clients_pins_have_wheels_for_the_x64_python_of_windows(tools):
     """Windows on ARM uses that Python too, because gRPC has no wheel for it."""
     resolve = [tools / "uv", "--system-certs", "pip", "compile", "pyproject.toml", "-c", "constraints/constraints.txt"]
-    resolve += ["--extra=host", "--only-binary=:all:", "--python-version=3.13"]
+    resolve += ["--extra=host", "--only-binary=:all:", "--python-version=3.14"]
     assert "grpcio==" in output(*resolve, "--python-platform=x86_64-pc-windows-msvc", cwd=ROOT)
 
 

@@ -15,7 +15,6 @@ import yaml
 
 from cloudless.dev.image import BUSYBOX, build_web_image
 from cloudless.testing.fixtures.docker import ROOT, running_docker
-from cloudless.testing.missing import missing
 from cloudless.testing.waiting import until
 
 pytestmark = pytest.mark.containerd
@@ -23,7 +22,8 @@ pytestmark = pytest.mark.containerd
 BASE = "cloudless.local/base:test"
 WEB = "cloudless.local/web:test"
 ENVIRONMENT = Path(sys.prefix).resolve()
-MOUNTED = ("/usr/bin", "/usr/sbin", "/usr/lib", "/usr/lib64", "/usr/share", "/etc/alternatives", ENVIRONMENT, ROOT)
+SYSTEM = ("/usr/bin", "/usr/sbin", "/usr/lib", "/usr/lib64", "/usr/share", "/etc/alternatives")
+MOUNTED = (*SYSTEM, *{sys.base_prefix} - {"/usr"}, ENVIRONMENT, ROOT)
 VENV = f"""#!/bin/sh
 mkdir -p "$3/bin" && ln -s /bin/true "$3/bin/pip"
 for each in cloudlessctl cloudless-agent cloudless-coordinator; do ln -s "{ENVIRONMENT}/bin/$each" "$3/bin"; done
@@ -50,8 +50,6 @@ def base_image(directory):
 
 def test_the_cluster_starts_and_serves_a_page(tmp_path_factory):
     tmp_path = tmp_path_factory.mktemp("docker")  # the engine's sockets must have paths of at most 104 bytes
-    if not Path(sys.executable).samefile("/usr/bin/python3"):
-        missing("the containers have Debian's Python, and need a .venv that was made with it")
     mounts = [f"{path}:{path}:ro" for path in MOUNTED if Path(path).exists()]
     shutil.copytree(ROOT / "deployments/docker", tmp_path / "context/deployments/docker")
     build = {"context": str(tmp_path / "context")}  # without the sources, which each build would copy and hash

@@ -83,7 +83,8 @@ class Phone:
         self.fabric.wait_for(lambda: self.name in ready(), what=self.name, timeout_s=120, process=process)
 
     def node(self) -> dict[str, Any]:
-        return next(view["node"] for view in self.fabric.get("nodes") if view["node"]["id"] == self.name)
+        nodes: list[dict[str, Any]] = [view["node"] for view in self.fabric.get("nodes")]
+        return next(each for each in nodes if each["id"] == self.name)
 
     def pids(self) -> list[int]:
         """The agent, and every process that it or an earlier agent started."""

@@ -56,10 +56,10 @@ def tiny_release(
 
 def release_of_checkout(directory: Path, key: signing.Key, *, files: Mapping[str, bytes] | None = None) -> Release:
     """A tiny release with this checkout's installer, whose programs are those of this environment. Like a real
-    bundle, it does not run in Termux until `bin/python3.13` names another ELF interpreter."""
+    bundle, it does not run in Termux until `bin/python3.14` names another ELF interpreter."""
     root = Path(__file__).resolve().parents[2]
     python = f"""#!/bin/sh
-        [ -z "${{TERMUX_VERSION:-}}" ] || grep -qs glibc/lib/ld-linux "$(dirname "$0")/python3.13" || exit 127
+        [ -z "${{TERMUX_VERSION:-}}" ] || grep -qs glibc/lib/ld-linux "$(dirname "$0")/python3.14" || exit 127
         [ "$3 ${{4:-}}" != "cloudless.release.updater --check" ] || exit 0
         [ "$1" != -I ] || shift
         PYTHONPATH={root} exec {sys.executable} -P "$@"
@@ -67,7 +67,7 @@ def release_of_checkout(directory: Path, key: signing.Key, *, files: Mapping[str
     files = {
         "install": (root / "deployments/install").read_bytes(),
         "bin/python": python.encode(),
-        "bin/python3.13": b"",
+        "bin/python3.14": b"",
         "bin/cloudless-agent": b'#!/bin/sh\nexec "$(dirname "$0")/python" -P -m cloudless.agent.main "$@"\n',
         **(files or {}),
     }

@@ -48,7 +48,7 @@ class AccessDeviceStatus(_message.Message):
     reaches: _containers.RepeatedScalarFieldContainer[str]
     expired: bool
     own: bool
-    def __init__(self, device: _Optional[_Union[AccessDevice, _Mapping]] = ..., reaches: _Optional[_Iterable[str]] = ..., expired: bool = ..., own: bool = ...) -> None: ...
+    def __init__(self, device: _Optional[_Union[AccessDevice, _Mapping]] = ..., reaches: _Optional[_Iterable[str]] = ..., expired: _Optional[bool] = ..., own: _Optional[bool] = ...) -> None: ...
 
 class AccessGateway(_message.Message):
     __slots__ = ("node_id", "public_key", "endpoint", "implementation", "problem", "enrolled_at_ms", "revision")
@@ -86,7 +86,7 @@ class AddAccessDeviceRequest(_message.Message):
     apps: _containers.RepeatedScalarFieldContainer[str]
     owner: str
     replace: bool
-    def __init__(self, name: _Optional[str] = ..., public_key: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., ttl_ms: _Optional[int] = ..., gateway: _Optional[str] = ..., apps: _Optional[_Iterable[str]] = ..., owner: _Optional[str] = ..., replace: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., public_key: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., ttl_ms: _Optional[int] = ..., gateway: _Optional[str] = ..., apps: _Optional[_Iterable[str]] = ..., owner: _Optional[str] = ..., replace: _Optional[bool] = ...) -> None: ...
 
 class AddAccessDeviceResponse(_message.Message):
     __slots__ = ("device", "gateway", "dns", "allowed_ips", "warning")
@@ -114,7 +114,7 @@ class ListAccessDevicesResponse(_message.Message):
     devices: _containers.RepeatedCompositeFieldContainer[AccessDeviceStatus]
     gateways: _containers.RepeatedCompositeFieldContainer[AccessGateway]
     knows_apps: bool
-    def __init__(self, devices: _Optional[_Iterable[_Union[AccessDeviceStatus, _Mapping]]] = ..., gateways: _Optional[_Iterable[_Union[AccessGateway, _Mapping]]] = ..., knows_apps: bool = ...) -> None: ...
+    def __init__(self, devices: _Optional[_Iterable[_Union[AccessDeviceStatus, _Mapping]]] = ..., gateways: _Optional[_Iterable[_Union[AccessGateway, _Mapping]]] = ..., knows_apps: _Optional[bool] = ...) -> None: ...
 
 class RevokeAccessDeviceRequest(_message.Message):
     __slots__ = ("name", "owner")
@@ -192,7 +192,7 @@ class AddAccessDevice(_message.Message):
     device: AccessDevice
     network: str
     replace: bool
-    def __init__(self, device: _Optional[_Union[AccessDevice, _Mapping]] = ..., network: _Optional[str] = ..., replace: bool = ...) -> None: ...
+    def __init__(self, device: _Optional[_Union[AccessDevice, _Mapping]] = ..., network: _Optional[str] = ..., replace: _Optional[bool] = ...) -> None: ...
 
 class RevokeAccessDevice(_message.Message):
     __slots__ = ("owner", "name")

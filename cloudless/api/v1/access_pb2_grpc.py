@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import access_pb2 as cloudless_dot_api_dot_v1_dot_access__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class AccessDeviceServiceStub(object):
+class AccessDeviceServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -52,7 +52,7 @@ class AccessDeviceServiceStub(object):
                 _registered_method=True)
 
 
-class AccessDeviceServiceServicer(object):
+class AccessDeviceServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def AddAccessDevice(self, request, context):
@@ -102,7 +102,7 @@ def add_AccessDeviceServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AccessDeviceService(object):
+class AccessDeviceService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -63,7 +63,7 @@ class Dag(_message.Message):
     pause_after_failures: int
     allowed_run_types: _containers.RepeatedScalarFieldContainer[str]
     stale_settings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., author: _Optional[str] = ..., updated_at_ms: _Optional[int] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., next_due_ms: _Optional[int] = ..., max_active_runs: _Optional[int] = ..., last_run_state: _Optional[str] = ..., last_run_started_ms: _Optional[int] = ..., dag_id: _Optional[str] = ..., file: _Optional[str] = ..., lacks_timetable: bool = ..., backfill_starts_ms: _Optional[_Iterable[int]] = ..., next_logical_date_ms: _Optional[int] = ..., next_interval_start_ms: _Optional[int] = ..., next_interval_end_ms: _Optional[int] = ..., max_active_jobs: _Optional[int] = ..., pause_after_failures: _Optional[int] = ..., allowed_run_types: _Optional[_Iterable[str]] = ..., stale_settings: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., description: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., author: _Optional[str] = ..., updated_at_ms: _Optional[int] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: _Optional[bool] = ..., next_due_ms: _Optional[int] = ..., max_active_runs: _Optional[int] = ..., last_run_state: _Optional[str] = ..., last_run_started_ms: _Optional[int] = ..., dag_id: _Optional[str] = ..., file: _Optional[str] = ..., lacks_timetable: _Optional[bool] = ..., backfill_starts_ms: _Optional[_Iterable[int]] = ..., next_logical_date_ms: _Optional[int] = ..., next_interval_start_ms: _Optional[int] = ..., next_interval_end_ms: _Optional[int] = ..., max_active_jobs: _Optional[int] = ..., pause_after_failures: _Optional[int] = ..., allowed_run_types: _Optional[_Iterable[str]] = ..., stale_settings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListDagsRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -127,7 +127,7 @@ class SearchDagRunsRequest(_message.Message):
     limit: int
     offset: int
     with_input: bool
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., run_id: _Optional[str] = ..., conditions: _Optional[_Iterable[_Union[DagRunCondition, _Mapping]]] = ..., order_by: _Optional[_Iterable[str]] = ..., limit: _Optional[int] = ..., offset: _Optional[int] = ..., with_input: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., run_id: _Optional[str] = ..., conditions: _Optional[_Iterable[_Union[DagRunCondition, _Mapping]]] = ..., order_by: _Optional[_Iterable[str]] = ..., limit: _Optional[int] = ..., offset: _Optional[int] = ..., with_input: _Optional[bool] = ...) -> None: ...
 
 class SearchDagRunsResponse(_message.Message):
     __slots__ = ("runs", "total")
@@ -181,7 +181,7 @@ class TaskInstance(_message.Message):
     tries: _containers.RepeatedCompositeFieldContainer[TaskTry]
     output_json: str
     error: str
-    def __init__(self, step: _Optional[str] = ..., map_index: _Optional[int] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., scope: _Optional[str] = ..., state: _Optional[str] = ..., try_number: _Optional[int] = ..., max_tries: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., holder: _Optional[str] = ..., job: bool = ..., task_id: _Optional[str] = ..., from_file: bool = ..., tries: _Optional[_Iterable[_Union[TaskTry, _Mapping]]] = ..., output_json: _Optional[str] = ..., error: _Optional[str] = ...) -> None: ...
+    def __init__(self, step: _Optional[str] = ..., map_index: _Optional[int] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., scope: _Optional[str] = ..., state: _Optional[str] = ..., try_number: _Optional[int] = ..., max_tries: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., holder: _Optional[str] = ..., job: _Optional[bool] = ..., task_id: _Optional[str] = ..., from_file: _Optional[bool] = ..., tries: _Optional[_Iterable[_Union[TaskTry, _Mapping]]] = ..., output_json: _Optional[str] = ..., error: _Optional[str] = ...) -> None: ...
 
 class ListTaskInstancesRequest(_message.Message):
     __slots__ = ("namespace", "run", "step", "map_index")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import airflow_pb2 as cloudless_dot_api_dot_v1_dot_airflow__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class AirflowServiceStub(object):
+class AirflowServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -52,7 +52,7 @@ class AirflowServiceStub(object):
                 _registered_method=True)
 
 
-class AirflowServiceServicer(object):
+class AirflowServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListDags(self, request, context):
@@ -102,7 +102,7 @@ def add_AirflowServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AirflowService(object):
+class AirflowService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

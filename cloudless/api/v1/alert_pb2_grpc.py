@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import alert_pb2 as cloudless_dot_api_dot_v1_dot_alert__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class AlertServiceStub(object):
+class AlertServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -52,7 +52,7 @@ class AlertServiceStub(object):
                 _registered_method=True)
 
 
-class AlertServiceServicer(object):
+class AlertServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetAlertStatus(self, request, context):
@@ -101,7 +101,7 @@ def add_AlertServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AlertService(object):
+class AlertService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -49,7 +49,7 @@ class AppBackup(_message.Message):
     schedules: _containers.RepeatedCompositeFieldContainer[_snapshotschedule_pb2.PutSnapshotScheduleRequest]
     default_protection: bool
     location: str
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_app_pb2.AppSpec, _Mapping]] = ..., revision: _Optional[int] = ..., content: _Optional[_Union[_app_pb2.AppContent, _Mapping]] = ..., images: _Optional[_Mapping[str, str]] = ..., local_images: _Optional[_Iterable[str]] = ..., resources: _Optional[_Iterable[_Union[_app_pb2.AppResource, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppBackupVolume, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[_control_pb2.WorkloadManifest, _Mapping]]] = ..., buckets: _Optional[_Iterable[str]] = ..., snapshots: _Optional[_Iterable[_Union[AppBackupSnapshot, _Mapping]]] = ..., schedules: _Optional[_Iterable[_Union[_snapshotschedule_pb2.PutSnapshotScheduleRequest, _Mapping]]] = ..., default_protection: bool = ..., location: _Optional[str] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_app_pb2.AppSpec, _Mapping]] = ..., revision: _Optional[int] = ..., content: _Optional[_Union[_app_pb2.AppContent, _Mapping]] = ..., images: _Optional[_Mapping[str, str]] = ..., local_images: _Optional[_Iterable[str]] = ..., resources: _Optional[_Iterable[_Union[_app_pb2.AppResource, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppBackupVolume, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[_control_pb2.WorkloadManifest, _Mapping]]] = ..., buckets: _Optional[_Iterable[str]] = ..., snapshots: _Optional[_Iterable[_Union[AppBackupSnapshot, _Mapping]]] = ..., schedules: _Optional[_Iterable[_Union[_snapshotschedule_pb2.PutSnapshotScheduleRequest, _Mapping]]] = ..., default_protection: _Optional[bool] = ..., location: _Optional[str] = ...) -> None: ...
 
 class AppBackupSnapshot(_message.Message):
     __slots__ = ("volume", "repository", "id", "root", "size_bytes", "newest_id", "location")
@@ -83,4 +83,4 @@ class AppBackupVolume(_message.Message):
     has_snapshots: bool
     location: str
     size_bytes: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_volume_pb2.VolumeSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., has_snapshots: bool = ..., location: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_volume_pb2.VolumeSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., has_snapshots: _Optional[bool] = ..., location: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...

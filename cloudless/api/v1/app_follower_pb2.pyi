@@ -139,7 +139,7 @@ class ReportGitProgressRequest(_message.Message):
     fetch_error: str
     host_key: str
     build_for: _containers.ScalarMap[str, str]
-    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., found: _Optional[str] = ..., failure: _Optional[str] = ..., needs_build: bool = ..., fetch_error: _Optional[str] = ..., host_key: _Optional[str] = ..., build_for: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., found: _Optional[str] = ..., failure: _Optional[str] = ..., needs_build: _Optional[bool] = ..., fetch_error: _Optional[str] = ..., host_key: _Optional[str] = ..., build_for: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ReportGitProgressResponse(_message.Message):
     __slots__ = ("state",)
@@ -174,7 +174,7 @@ class ApplyGitCommitRequest(_message.Message):
     warnings: _containers.RepeatedScalarFieldContainer[str]
     await_images: bool
     unset_variables: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content: _Optional[_Union[_app_pb2.AppContent, _Mapping]] = ..., uploads: _Optional[_Iterable[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., warnings: _Optional[_Iterable[str]] = ..., await_images: bool = ..., unset_variables: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, app: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content: _Optional[_Union[_app_pb2.AppContent, _Mapping]] = ..., uploads: _Optional[_Iterable[_Union[_configmap_pb2.PutConfigMapRequest, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., warnings: _Optional[_Iterable[str]] = ..., await_images: _Optional[bool] = ..., unset_variables: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ApplyGitCommitResponse(_message.Message):
     __slots__ = ()
@@ -188,7 +188,7 @@ class ImportBuiltImageRequest(_message.Message):
     start: _control_pb2.ImportStart
     data: bytes
     end: bool
-    def __init__(self, start: _Optional[_Union[_control_pb2.ImportStart, _Mapping]] = ..., data: _Optional[bytes] = ..., end: bool = ...) -> None: ...
+    def __init__(self, start: _Optional[_Union[_control_pb2.ImportStart, _Mapping]] = ..., data: _Optional[bytes] = ..., end: _Optional[bool] = ...) -> None: ...
 
 class ImportBuiltImageResponse(_message.Message):
     __slots__ = ("received_bytes", "images")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import app_follower_pb2 as cloudless_dot_api_dot_v1_dot_app__follower__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class GitFollowerServiceStub(object):
+class GitFollowerServiceStub:
     """A follower may call these for the apps of its namespace, and a build job for its own app.
     """
 
@@ -68,7 +68,7 @@ class GitFollowerServiceStub(object):
                 _registered_method=True)
 
 
-class GitFollowerServiceServicer(object):
+class GitFollowerServiceServicer:
     """A follower may call these for the apps of its namespace, and a build job for its own app.
     """
 
@@ -153,7 +153,7 @@ def add_GitFollowerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class GitFollowerService(object):
+class GitFollowerService:
     """A follower may call these for the apps of its namespace, and a build job for its own app.
     """
 

@@ -89,7 +89,7 @@ class AppGitState(_message.Message):
     unapplied_onto: str
     effects: _containers.RepeatedScalarFieldContainer[str]
     build_for: _containers.ScalarMap[str, str]
-    def __init__(self, owner: _Optional[str] = ..., role: _Optional[str] = ..., env_version: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[AppCommit, _Mapping]] = ..., phase: _Optional[str] = ..., message: _Optional[str] = ..., changed_at_ms: _Optional[int] = ..., fetch_error: _Optional[str] = ..., blocked: _Optional[str] = ..., approved: _Optional[str] = ..., host_key: _Optional[str] = ..., notified_at_ms: _Optional[int] = ..., images: _Optional[_Mapping[str, str]] = ..., pushed: bool = ..., unapplied_files: _Optional[str] = ..., unapplied_onto: _Optional[str] = ..., effects: _Optional[_Iterable[str]] = ..., build_for: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, owner: _Optional[str] = ..., role: _Optional[str] = ..., env_version: _Optional[str] = ..., epoch: _Optional[int] = ..., commit: _Optional[_Union[AppCommit, _Mapping]] = ..., phase: _Optional[str] = ..., message: _Optional[str] = ..., changed_at_ms: _Optional[int] = ..., fetch_error: _Optional[str] = ..., blocked: _Optional[str] = ..., approved: _Optional[str] = ..., host_key: _Optional[str] = ..., notified_at_ms: _Optional[int] = ..., images: _Optional[_Mapping[str, str]] = ..., pushed: _Optional[bool] = ..., unapplied_files: _Optional[str] = ..., unapplied_onto: _Optional[str] = ..., effects: _Optional[_Iterable[str]] = ..., build_for: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class AppCommit(_message.Message):
     __slots__ = ("id", "subject", "author")
@@ -111,7 +111,7 @@ class SyncAppRequest(_message.Message):
     name: str
     rebuild: bool
     take_over: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., rebuild: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., rebuild: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class SyncAppResponse(_message.Message):
     __slots__ = ("state",)
@@ -165,7 +165,7 @@ class RequestAppSync(_message.Message):
     rebuild: bool
     role: str
     approved: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., rebuild: bool = ..., role: _Optional[str] = ..., approved: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., rebuild: _Optional[bool] = ..., role: _Optional[str] = ..., approved: _Optional[str] = ...) -> None: ...
 
 class RecordAppGit(_message.Message):
     __slots__ = ("namespace", "name", "before", "after")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import app_git_pb2 as cloudless_dot_api_dot_v1_dot_app__git__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class AppGitServiceStub(object):
+class AppGitServiceStub:
     """To begin or end following, set or clear `spec.git` of the app.
     """
 
@@ -53,7 +53,7 @@ class AppGitServiceStub(object):
                 _registered_method=True)
 
 
-class AppGitServiceServicer(object):
+class AppGitServiceServicer:
     """To begin or end following, set or clear `spec.git` of the app.
     """
 
@@ -104,7 +104,7 @@ def add_AppGitServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AppGitService(object):
+class AppGitService:
     """To begin or end following, set or clear `spec.git` of the app.
     """
 

@@ -40,7 +40,7 @@ class AppMember(_message.Message):
     kind: str
     name: str
     stored: bool
-    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., stored: bool = ...) -> None: ...
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., stored: _Optional[bool] = ...) -> None: ...
 
 class AppRevision(_message.Message):
     __slots__ = ("number", "created_at_ms", "actor", "cause", "source_type", "origin", "content_secret", "members", "images", "commit", "content_digest", "outcome", "failure", "watched", "references", "unattended", "returns_to", "watched_routes")
@@ -87,7 +87,7 @@ class AppRevision(_message.Message):
     unattended: bool
     returns_to: int
     watched_routes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, number: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., cause: _Optional[str] = ..., source_type: _Optional[str] = ..., origin: _Optional[str] = ..., content_secret: _Optional[str] = ..., members: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content_digest: _Optional[str] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., unattended: bool = ..., returns_to: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., cause: _Optional[str] = ..., source_type: _Optional[str] = ..., origin: _Optional[str] = ..., content_secret: _Optional[str] = ..., members: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content_digest: _Optional[str] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., unattended: _Optional[bool] = ..., returns_to: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppStatus(_message.Message):
     __slots__ = ("phase", "message", "workloads", "ready_workloads", "orphans")
@@ -261,7 +261,7 @@ class ApplyAppRequest(_message.Message):
     images: _containers.ScalarMap[str, str]
     allow_wider: bool
     merged: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: bool = ..., keep_orphans: bool = ..., erase_data: bool = ..., take_over: bool = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: bool = ..., await_images: bool = ..., uploaded_volumes: _Optional[_Iterable[str]] = ..., start: _Optional[_Iterable[str]] = ..., images: _Optional[_Mapping[str, str]] = ..., allow_wider: bool = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: _Optional[bool] = ..., keep_orphans: _Optional[bool] = ..., erase_data: _Optional[bool] = ..., take_over: _Optional[bool] = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: _Optional[bool] = ..., await_images: _Optional[bool] = ..., uploaded_volumes: _Optional[_Iterable[str]] = ..., start: _Optional[_Iterable[str]] = ..., images: _Optional[_Mapping[str, str]] = ..., allow_wider: _Optional[bool] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppChange(_message.Message):
     __slots__ = ("kind", "name", "changed")
@@ -305,7 +305,7 @@ class RollbackAppRequest(_message.Message):
     await_images: bool
     allow_wider: bool
     keep_closed: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., number: _Optional[int] = ..., dry_run: bool = ..., erase_data: bool = ..., await_images: bool = ..., allow_wider: bool = ..., keep_closed: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., number: _Optional[int] = ..., dry_run: _Optional[bool] = ..., erase_data: _Optional[bool] = ..., await_images: _Optional[bool] = ..., allow_wider: _Optional[bool] = ..., keep_closed: _Optional[bool] = ...) -> None: ...
 
 class RollbackAppResponse(_message.Message):
     __slots__ = ("app", "changed", "changes", "warnings", "plan")
@@ -363,7 +363,7 @@ class PullAppImagesResponse(_message.Message):
     message: str
     done: bool
     failed: bool
-    def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., node_id: _Optional[str] = ..., message: _Optional[str] = ..., done: bool = ..., failed: bool = ...) -> None: ...
+    def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., node_id: _Optional[str] = ..., message: _Optional[str] = ..., done: _Optional[bool] = ..., failed: _Optional[bool] = ...) -> None: ...
 
 class PutAppRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
@@ -375,7 +375,7 @@ class PutAppRequest(_message.Message):
     spec: AppSpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class PutAppResponse(_message.Message):
     __slots__ = ("app", "changed")
@@ -435,7 +435,7 @@ class WatchAppsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, app: _Optional[_Union[App, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, app: _Optional[_Union[App, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteAppRequest(_message.Message):
     __slots__ = ("namespace", "name", "volumes", "keep_record", "keep_orphans", "dry_run")
@@ -451,7 +451,7 @@ class DeleteAppRequest(_message.Message):
     keep_record: bool
     keep_orphans: bool
     dry_run: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., volumes: bool = ..., keep_record: bool = ..., keep_orphans: bool = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., volumes: _Optional[bool] = ..., keep_record: _Optional[bool] = ..., keep_orphans: _Optional[bool] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class DeleteAppResponse(_message.Message):
     __slots__ = ("changes", "domains")

@@ -56,7 +56,7 @@ class AppUpdatePolicy(_message.Message):
     timeout_ms: int
     settle_ms: int
     keep: int
-    def __init__(self, schedule: _Optional[str] = ..., time_zone: _Optional[str] = ..., report_only: bool = ..., restore_data: bool = ..., exclude_volumes: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., settle_ms: _Optional[int] = ..., keep: _Optional[int] = ...) -> None: ...
+    def __init__(self, schedule: _Optional[str] = ..., time_zone: _Optional[str] = ..., report_only: _Optional[bool] = ..., restore_data: _Optional[bool] = ..., exclude_volumes: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., settle_ms: _Optional[int] = ..., keep: _Optional[int] = ...) -> None: ...
 
 class AppImageChange(_message.Message):
     __slots__ = ("reference", "before", "after")
@@ -101,7 +101,7 @@ class AppUpdateVolume(_message.Message):
     kept: str
     epoch: int
     restored: bool
-    def __init__(self, name: _Optional[str] = ..., shared: bool = ..., copy: _Optional[str] = ..., before: _Optional[str] = ..., kept: _Optional[str] = ..., epoch: _Optional[int] = ..., restored: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., shared: _Optional[bool] = ..., copy: _Optional[str] = ..., before: _Optional[str] = ..., kept: _Optional[str] = ..., epoch: _Optional[int] = ..., restored: _Optional[bool] = ...) -> None: ...
 
 class AppUpdate(_message.Message):
     __slots__ = ("number", "id", "phase", "actor", "restore_data", "undoes", "revision", "images", "workloads", "volumes", "cause", "message", "started_at_ms", "phase_since_ms", "restarts", "restarted_at_ms", "retries", "replica", "undoes_revision", "watched_routes", "restores")
@@ -147,7 +147,7 @@ class AppUpdate(_message.Message):
     undoes_revision: int
     watched_routes: _containers.RepeatedScalarFieldContainer[str]
     restores: str
-    def __init__(self, number: _Optional[int] = ..., id: _Optional[int] = ..., phase: _Optional[_Union[AppUpdatePhase, str]] = ..., actor: _Optional[str] = ..., restore_data: bool = ..., undoes: _Optional[int] = ..., revision: _Optional[int] = ..., images: _Optional[_Iterable[_Union[AppImageChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppUpdateVolume, _Mapping]]] = ..., cause: _Optional[str] = ..., message: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., restarts: _Optional[int] = ..., restarted_at_ms: _Optional[int] = ..., retries: _Optional[int] = ..., replica: _Optional[str] = ..., undoes_revision: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ..., restores: _Optional[str] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., id: _Optional[int] = ..., phase: _Optional[_Union[AppUpdatePhase, str]] = ..., actor: _Optional[str] = ..., restore_data: _Optional[bool] = ..., undoes: _Optional[int] = ..., revision: _Optional[int] = ..., images: _Optional[_Iterable[_Union[AppImageChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppUpdateVolume, _Mapping]]] = ..., cause: _Optional[str] = ..., message: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., restarts: _Optional[int] = ..., restarted_at_ms: _Optional[int] = ..., retries: _Optional[int] = ..., replica: _Optional[str] = ..., undoes_revision: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ..., restores: _Optional[str] = ...) -> None: ...
 
 class AppUpdateState(_message.Message):
     __slots__ = ("updates", "checked_at_ms", "available", "unchecked", "obstacle", "failed_digests", "scheduled_until_ms", "schedule")
@@ -188,7 +188,7 @@ class UpdateAppRequest(_message.Message):
     check: bool
     restore_data: bool
     erase_data: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., check: bool = ..., restore_data: bool = ..., erase_data: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., check: _Optional[bool] = ..., restore_data: _Optional[bool] = ..., erase_data: _Optional[bool] = ...) -> None: ...
 
 class UpdateAppResponse(_message.Message):
     __slots__ = ("state", "number", "unprotected")
@@ -214,7 +214,7 @@ class UndoAppUpdateRequest(_message.Message):
     erase_data: bool
     allow_wider: bool
     keep_closed: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., dry_run: bool = ..., erase_data: bool = ..., allow_wider: bool = ..., keep_closed: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., dry_run: _Optional[bool] = ..., erase_data: _Optional[bool] = ..., allow_wider: _Optional[bool] = ..., keep_closed: _Optional[bool] = ...) -> None: ...
 
 class UndoAppUpdateResponse(_message.Message):
     __slots__ = ("update", "unprotected")

@@ -41,7 +41,7 @@ class GetArtifactRequest(_message.Message):
     offset: int
     length: int
     is_wanted: bool
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., name: _Optional[str] = ..., part: _Optional[int] = ..., offset: _Optional[int] = ..., length: _Optional[int] = ..., is_wanted: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., name: _Optional[str] = ..., part: _Optional[int] = ..., offset: _Optional[int] = ..., length: _Optional[int] = ..., is_wanted: _Optional[bool] = ...) -> None: ...
 
 class GetArtifactResponse(_message.Message):
     __slots__ = ("data",)

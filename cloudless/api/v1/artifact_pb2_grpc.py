@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import artifact_pb2 as cloudless_dot_api_dot_v1_dot_artifact__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class ArtifactServiceStub(object):
+class ArtifactServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -77,7 +77,7 @@ class ArtifactServiceStub(object):
                 _registered_method=True)
 
 
-class ArtifactServiceServicer(object):
+class ArtifactServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutArtifact(self, request, context):
@@ -187,7 +187,7 @@ def add_ArtifactServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ArtifactService(object):
+class ArtifactService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

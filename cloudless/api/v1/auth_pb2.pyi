@@ -106,7 +106,7 @@ class CanIResponse(_message.Message):
     allowed: bool
     method: str
     explanation: str
-    def __init__(self, allowed: bool = ..., method: _Optional[str] = ..., explanation: _Optional[str] = ...) -> None: ...
+    def __init__(self, allowed: _Optional[bool] = ..., method: _Optional[str] = ..., explanation: _Optional[str] = ...) -> None: ...
 
 class IssueReplicaTokenRequest(_message.Message):
     __slots__ = ("replica_id",)

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import auth_pb2 as cloudless_dot_api_dot_v1_dot_auth__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class ApiTokenServiceStub(object):
+class ApiTokenServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -57,7 +57,7 @@ class ApiTokenServiceStub(object):
                 _registered_method=True)
 
 
-class ApiTokenServiceServicer(object):
+class ApiTokenServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CreateApiToken(self, request, context):
@@ -119,7 +119,7 @@ def add_ApiTokenServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ApiTokenService(object):
+class ApiTokenService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -231,7 +231,7 @@ class ApiTokenService(object):
             _registered_method=True)
 
 
-class AccessServiceStub(object):
+class AccessServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -247,7 +247,7 @@ class AccessServiceStub(object):
                 _registered_method=True)
 
 
-class AccessServiceServicer(object):
+class AccessServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CanI(self, request, context):
@@ -273,7 +273,7 @@ def add_AccessServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AccessService(object):
+class AccessService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -304,7 +304,7 @@ class AccessService(object):
             _registered_method=True)
 
 
-class ReplicaTokenServiceStub(object):
+class ReplicaTokenServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -320,7 +320,7 @@ class ReplicaTokenServiceStub(object):
                 _registered_method=True)
 
 
-class ReplicaTokenServiceServicer(object):
+class ReplicaTokenServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def IssueReplicaToken(self, request, context):
@@ -346,7 +346,7 @@ def add_ReplicaTokenServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ReplicaTokenService(object):
+class ReplicaTokenService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

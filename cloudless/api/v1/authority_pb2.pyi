@@ -64,7 +64,7 @@ class MemberCertificate(_message.Message):
     created_at_ms: int
     used_at_ms: int
     made_with: _containers.RepeatedCompositeFieldContainer[_types_pb2.CredentialUse]
-    def __init__(self, member: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., root_sha256: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., reissuable: bool = ..., revision: _Optional[int] = ..., description: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., made_with: _Optional[_Iterable[_Union[_types_pb2.CredentialUse, _Mapping]]] = ...) -> None: ...
+    def __init__(self, member: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., root_sha256: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., reissuable: _Optional[bool] = ..., revision: _Optional[int] = ..., description: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., made_with: _Optional[_Iterable[_Union[_types_pb2.CredentialUse, _Mapping]]] = ...) -> None: ...
 
 class StartAuthorityRotation(_message.Message):
     __slots__ = ("current", "next", "step")
@@ -122,7 +122,7 @@ class RootDependent(_message.Message):
     public_key_sha256: str
     blocking: bool
     detail: str
-    def __init__(self, member: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., blocking: bool = ..., detail: _Optional[str] = ...) -> None: ...
+    def __init__(self, member: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., blocking: _Optional[bool] = ..., detail: _Optional[str] = ...) -> None: ...
 
 class AuthorityStatus(_message.Message):
     __slots__ = ("phase", "changed_at_ms", "roots", "dependents")
@@ -152,7 +152,7 @@ class RotateAuthorityRequest(_message.Message):
     FORCE_FIELD_NUMBER: _ClassVar[int]
     current_root_sha256: str
     force: bool
-    def __init__(self, current_root_sha256: _Optional[str] = ..., force: bool = ...) -> None: ...
+    def __init__(self, current_root_sha256: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class RotateAuthorityResponse(_message.Message):
     __slots__ = ("status",)
@@ -164,7 +164,7 @@ class FinishAuthorityRotationRequest(_message.Message):
     __slots__ = ("force",)
     FORCE_FIELD_NUMBER: _ClassVar[int]
     force: bool
-    def __init__(self, force: bool = ...) -> None: ...
+    def __init__(self, force: _Optional[bool] = ...) -> None: ...
 
 class FinishAuthorityRotationResponse(_message.Message):
     __slots__ = ("status",)

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import authority_pb2 as cloudless_dot_api_dot_v1_dot_authority__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class AuthorityServiceStub(object):
+class AuthorityServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -67,7 +67,7 @@ class AuthorityServiceStub(object):
                 _registered_method=True)
 
 
-class AuthorityServiceServicer(object):
+class AuthorityServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetAuthorityStatus(self, request, context):
@@ -155,7 +155,7 @@ def add_AuthorityServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AuthorityService(object):
+class AuthorityService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -103,7 +103,7 @@ class PutAutoscalerRequest(_message.Message):
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AutoscalerSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AutoscalerSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutAutoscalerResponse(_message.Message):
     __slots__ = ("autoscaler", "changed")
@@ -163,7 +163,7 @@ class WatchAutoscalersResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, autoscaler: _Optional[_Union[Autoscaler, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, autoscaler: _Optional[_Union[Autoscaler, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteAutoscalerRequest(_message.Message):
     __slots__ = ("namespace", "name")

@@ -13,7 +13,7 @@ class GetBackupStatusRequest(_message.Message):
     ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     all_namespaces: bool
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ...) -> None: ...
 
 class GetBackupStatusResponse(_message.Message):
     __slots__ = ("data", "omitted_data", "machines", "omitted_machines", "all_machines")
@@ -69,7 +69,7 @@ class DataCopy(_message.Message):
     current_at_ms: int
     external: bool
     unreachable_since_ms: int
-    def __init__(self, kind: _Optional[str] = ..., place: _Optional[str] = ..., current_at_ms: _Optional[int] = ..., external: bool = ..., unreachable_since_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, kind: _Optional[str] = ..., place: _Optional[str] = ..., current_at_ms: _Optional[int] = ..., external: _Optional[bool] = ..., unreachable_since_ms: _Optional[int] = ...) -> None: ...
 
 class MachineLoss(_message.Message):
     __slots__ = ("name", "losses", "omitted_losses")

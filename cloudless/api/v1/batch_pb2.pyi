@@ -71,7 +71,7 @@ class BatchItem(_message.Message):
     group: str
     checkpoint: str
     speculative: bool
-    def __init__(self, id: _Optional[_Union[ItemId, _Mapping]] = ..., item_json: _Optional[str] = ..., group: _Optional[str] = ..., checkpoint: _Optional[str] = ..., speculative: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[_Union[ItemId, _Mapping]] = ..., item_json: _Optional[str] = ..., group: _Optional[str] = ..., checkpoint: _Optional[str] = ..., speculative: _Optional[bool] = ...) -> None: ...
 
 class ItemResult(_message.Message):
     __slots__ = ("id", "outcome", "artifact", "duration_ms", "code", "message", "checkpoint")
@@ -99,7 +99,7 @@ class HeldItem(_message.Message):
     id: ItemId
     speculative: bool
     checkpoint: str
-    def __init__(self, id: _Optional[_Union[ItemId, _Mapping]] = ..., speculative: bool = ..., checkpoint: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[_Union[ItemId, _Mapping]] = ..., speculative: _Optional[bool] = ..., checkpoint: _Optional[str] = ...) -> None: ...
 
 class ExchangeItemsRequest(_message.Message):
     __slots__ = ("replica_id", "results", "held", "renew", "limit", "wait_ms", "typical_ms", "unfit", "transfer_ms", "typical_bytes")
@@ -123,7 +123,7 @@ class ExchangeItemsRequest(_message.Message):
     unfit: str
     transfer_ms: int
     typical_bytes: int
-    def __init__(self, replica_id: _Optional[str] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ..., held: _Optional[_Iterable[_Union[HeldItem, _Mapping]]] = ..., renew: bool = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., typical_ms: _Optional[int] = ..., unfit: _Optional[str] = ..., transfer_ms: _Optional[int] = ..., typical_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ..., held: _Optional[_Iterable[_Union[HeldItem, _Mapping]]] = ..., renew: _Optional[bool] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., typical_ms: _Optional[int] = ..., unfit: _Optional[str] = ..., transfer_ms: _Optional[int] = ..., typical_bytes: _Optional[int] = ...) -> None: ...
 
 class ExchangeItemsResponse(_message.Message):
     __slots__ = ("items", "unwanted", "adopted")

@@ -35,7 +35,7 @@ class ExpiryRule(_message.Message):
     after_ms: int
     noncurrent_after_ms: int
     uploads_after_ms: int
-    def __init__(self, id: _Optional[str] = ..., disabled: bool = ..., prefix: _Optional[str] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ..., after_ms: _Optional[int] = ..., noncurrent_after_ms: _Optional[int] = ..., uploads_after_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., disabled: _Optional[bool] = ..., prefix: _Optional[str] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ..., after_ms: _Optional[int] = ..., noncurrent_after_ms: _Optional[int] = ..., uploads_after_ms: _Optional[int] = ...) -> None: ...
 
 class CorsRule(_message.Message):
     __slots__ = ("id", "origins", "methods", "headers", "expose_headers", "max_age_seconds")
@@ -85,7 +85,7 @@ class BucketWebsite(_message.Message):
     index_page: str
     error_page: str
     single_page: bool
-    def __init__(self, index_page: _Optional[str] = ..., error_page: _Optional[str] = ..., single_page: bool = ...) -> None: ...
+    def __init__(self, index_page: _Optional[str] = ..., error_page: _Optional[str] = ..., single_page: _Optional[bool] = ...) -> None: ...
 
 class BucketPermissions(_message.Message):
     __slots__ = ("policy", "listable")
@@ -93,7 +93,7 @@ class BucketPermissions(_message.Message):
     LISTABLE_FIELD_NUMBER: _ClassVar[int]
     policy: str
     listable: bool
-    def __init__(self, policy: _Optional[str] = ..., listable: bool = ...) -> None: ...
+    def __init__(self, policy: _Optional[str] = ..., listable: _Optional[bool] = ...) -> None: ...
 
 class BucketSnapshotPolicy(_message.Message):
     __slots__ = ("schedule", "time_zone", "keep", "keep_for_ms", "destination")
@@ -153,7 +153,7 @@ class BucketSnapshots(_message.Message):
     failed_on: str
     message: str
     unread_since_ms: int
-    def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., fingerprint: _Optional[str] = ..., floor_id: _Optional[int] = ..., latest: _Optional[str] = ..., taken_at_ms: _Optional[int] = ..., objects: _Optional[int] = ..., size_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., kept: _Optional[int] = ..., requested: bool = ..., id: _Optional[int] = ..., node_id: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., reported_at_ms: _Optional[int] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., failures: _Optional[int] = ..., failed_on: _Optional[str] = ..., message: _Optional[str] = ..., unread_since_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., fingerprint: _Optional[str] = ..., floor_id: _Optional[int] = ..., latest: _Optional[str] = ..., taken_at_ms: _Optional[int] = ..., objects: _Optional[int] = ..., size_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., kept: _Optional[int] = ..., requested: _Optional[bool] = ..., id: _Optional[int] = ..., node_id: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., reported_at_ms: _Optional[int] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., failures: _Optional[int] = ..., failed_on: _Optional[str] = ..., message: _Optional[str] = ..., unread_since_ms: _Optional[int] = ...) -> None: ...
 
 class Bucket(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "status", "snapshots", "permissions")
@@ -213,7 +213,7 @@ class BucketKey(_message.Message):
     created_at_ms: int
     expires_at_ms: int
     revision: int
-    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., read_only: bool = ..., name: _Optional[str] = ..., owner: _Optional[str] = ..., token_id: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., read_only: _Optional[bool] = ..., name: _Optional[str] = ..., owner: _Optional[str] = ..., token_id: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class PutBucketRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over", "allow_wider")
@@ -229,7 +229,7 @@ class PutBucketRequest(_message.Message):
     dry_run: bool
     take_over: bool
     allow_wider: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class PutBucketResponse(_message.Message):
     __slots__ = ("bucket", "changed")
@@ -289,7 +289,7 @@ class WatchBucketsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, bucket: _Optional[_Union[Bucket, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, bucket: _Optional[_Union[Bucket, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteBucketRequest(_message.Message):
     __slots__ = ("namespace", "name", "destroy_objects")
@@ -299,7 +299,7 @@ class DeleteBucketRequest(_message.Message):
     namespace: str
     name: str
     destroy_objects: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., destroy_objects: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., destroy_objects: _Optional[bool] = ...) -> None: ...
 
 class DeleteBucketResponse(_message.Message):
     __slots__ = ()
@@ -317,7 +317,7 @@ class IssueBucketKeyRequest(_message.Message):
     all_buckets: bool
     read_only: bool
     name: str
-    def __init__(self, namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., all_buckets: bool = ..., read_only: bool = ..., name: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., all_buckets: _Optional[bool] = ..., read_only: _Optional[bool] = ..., name: _Optional[str] = ...) -> None: ...
 
 class IssueBucketKeyResponse(_message.Message):
     __slots__ = ("key", "secret_access_key", "created")
@@ -327,7 +327,7 @@ class IssueBucketKeyResponse(_message.Message):
     key: BucketKey
     secret_access_key: str
     created: bool
-    def __init__(self, key: _Optional[_Union[BucketKey, _Mapping]] = ..., secret_access_key: _Optional[str] = ..., created: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[_Union[BucketKey, _Mapping]] = ..., secret_access_key: _Optional[str] = ..., created: _Optional[bool] = ...) -> None: ...
 
 class ListBucketKeysRequest(_message.Message):
     __slots__ = ("namespace", "bucket")
@@ -371,7 +371,7 @@ class ListS3EndpointsResponse(_message.Message):
     endpoints: _containers.RepeatedScalarFieldContainer[str]
     nodes: _containers.RepeatedScalarFieldContainer[str]
     starting: bool
-    def __init__(self, endpoints: _Optional[_Iterable[str]] = ..., nodes: _Optional[_Iterable[str]] = ..., starting: bool = ...) -> None: ...
+    def __init__(self, endpoints: _Optional[_Iterable[str]] = ..., nodes: _Optional[_Iterable[str]] = ..., starting: _Optional[bool] = ...) -> None: ...
 
 class PutBucket(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "data_key")
@@ -395,7 +395,7 @@ class DeleteBucket(_message.Message):
     name: str
     uid: int
     destroy_objects: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., destroy_objects: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., destroy_objects: _Optional[bool] = ...) -> None: ...
 
 class ConfigureBucket(_message.Message):
     __slots__ = ("namespace", "name", "uid", "field", "spec", "permissions")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import bucket_pb2 as cloudless_dot_api_dot_v1_dot_bucket__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class BucketServiceStub(object):
+class BucketServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -82,7 +82,7 @@ class BucketServiceStub(object):
                 _registered_method=True)
 
 
-class BucketServiceServicer(object):
+class BucketServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutBucket(self, request, context):
@@ -202,7 +202,7 @@ def add_BucketServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class BucketService(object):
+class BucketService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -58,7 +58,7 @@ class BuiltinTask(_message.Message):
     has_secrets: bool
     lease_ms: int
     timeout_ms: int
-    def __init__(self, task: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ..., type: _Optional[str] = ..., input_json: _Optional[str] = ..., has_secrets: bool = ..., lease_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, task: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ..., type: _Optional[str] = ..., input_json: _Optional[str] = ..., has_secrets: _Optional[bool] = ..., lease_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class PollBuiltinTasksRequest(_message.Message):
     __slots__ = ("limit", "wait_ms")
@@ -117,7 +117,7 @@ class BuiltinTaskFailure(_message.Message):
     incident: bool
     delay_ms: int
     business_payload_json: str
-    def __init__(self, code: _Optional[str] = ..., message: _Optional[str] = ..., permanent: bool = ..., incident: bool = ..., delay_ms: _Optional[int] = ..., business_payload_json: _Optional[str] = ...) -> None: ...
+    def __init__(self, code: _Optional[str] = ..., message: _Optional[str] = ..., permanent: _Optional[bool] = ..., incident: _Optional[bool] = ..., delay_ms: _Optional[int] = ..., business_payload_json: _Optional[str] = ...) -> None: ...
 
 class SettleBuiltinTaskRequest(_message.Message):
     __slots__ = ("task", "output_json", "failure", "abandoned", "info_json")
@@ -131,7 +131,7 @@ class SettleBuiltinTaskRequest(_message.Message):
     failure: BuiltinTaskFailure
     abandoned: bool
     info_json: str
-    def __init__(self, task: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ..., output_json: _Optional[str] = ..., failure: _Optional[_Union[BuiltinTaskFailure, _Mapping]] = ..., abandoned: bool = ..., info_json: _Optional[str] = ...) -> None: ...
+    def __init__(self, task: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ..., output_json: _Optional[str] = ..., failure: _Optional[_Union[BuiltinTaskFailure, _Mapping]] = ..., abandoned: _Optional[bool] = ..., info_json: _Optional[str] = ...) -> None: ...
 
 class SettleBuiltinTaskResponse(_message.Message):
     __slots__ = ()

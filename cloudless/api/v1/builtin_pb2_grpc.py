@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import builtin_pb2 as cloudless_dot_api_dot_v1_dot_builtin__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class InferenceServiceStub(object):
+class InferenceServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -42,7 +42,7 @@ class InferenceServiceStub(object):
                 _registered_method=True)
 
 
-class InferenceServiceServicer(object):
+class InferenceServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Infer(self, request, context):
@@ -68,7 +68,7 @@ def add_InferenceServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class InferenceService(object):
+class InferenceService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -99,7 +99,7 @@ class InferenceService(object):
             _registered_method=True)
 
 
-class BuiltinWorkerServiceStub(object):
+class BuiltinWorkerServiceStub:
     """Only for the built-in worker. Its token decides the namespace.
     """
 
@@ -131,7 +131,7 @@ class BuiltinWorkerServiceStub(object):
                 _registered_method=True)
 
 
-class BuiltinWorkerServiceServicer(object):
+class BuiltinWorkerServiceServicer:
     """Only for the built-in worker. Its token decides the namespace.
     """
 
@@ -193,7 +193,7 @@ def add_BuiltinWorkerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class BuiltinWorkerService(object):
+class BuiltinWorkerService:
     """Only for the built-in worker. Its token decides the namespace.
     """
 

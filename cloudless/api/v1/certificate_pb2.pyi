@@ -85,7 +85,7 @@ class ChallengeRecord(_message.Message):
     visible: bool
     removals: int
     remove_at_ms: int
-    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., secret: _Optional[str] = ..., validate_at_ms: _Optional[int] = ..., visible: bool = ..., removals: _Optional[int] = ..., remove_at_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., secret: _Optional[str] = ..., validate_at_ms: _Optional[int] = ..., visible: _Optional[bool] = ..., removals: _Optional[int] = ..., remove_at_ms: _Optional[int] = ...) -> None: ...
 
 class AcmeBackoff(_message.Message):
     __slots__ = ("directory_url", "failures", "failed_at_ms", "retry_at_ms", "retry_after_ms", "error", "remedy")

@@ -25,7 +25,7 @@ class ChangeFinding(_message.Message):
     message: str
     remedy: str
     breaks_property: bool
-    def __init__(self, reason: _Optional[str] = ..., level: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., breaks_property: bool = ...) -> None: ...
+    def __init__(self, reason: _Optional[str] = ..., level: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., breaks_property: _Optional[bool] = ...) -> None: ...
 
 class ChangePlan(_message.Message):
     __slots__ = ("findings",)

@@ -31,7 +31,7 @@ class ConfigMapSpec(_message.Message):
     data: _containers.ScalarMap[str, str]
     binary_data: _containers.ScalarMap[str, str]
     immutable: bool
-    def __init__(self, data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ..., immutable: bool = ...) -> None: ...
+    def __init__(self, data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ..., immutable: _Optional[bool] = ...) -> None: ...
 
 class ConfigMap(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "size_bytes")
@@ -61,7 +61,7 @@ class PutConfigMapRequest(_message.Message):
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ConfigMapSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ConfigMapSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutConfigMapResponse(_message.Message):
     __slots__ = ("configmap", "changed")
@@ -121,7 +121,7 @@ class WatchConfigMapsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, configmap: _Optional[_Union[ConfigMap, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, configmap: _Optional[_Union[ConfigMap, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteConfigMapRequest(_message.Message):
     __slots__ = ("namespace", "name")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import configmap_pb2 as cloudless_dot_api_dot_v1_dot_configmap__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class ConfigMapServiceStub(object):
+class ConfigMapServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -62,7 +62,7 @@ class ConfigMapServiceStub(object):
                 _registered_method=True)
 
 
-class ConfigMapServiceServicer(object):
+class ConfigMapServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutConfigMap(self, request, context):
@@ -133,7 +133,7 @@ def add_ConfigMapServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ConfigMapService(object):
+class ConfigMapService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -51,7 +51,7 @@ class EnrollRequest(_message.Message):
     node_name: str
     csr_der: bytes
     dry_run: bool
-    def __init__(self, token: _Optional[str] = ..., node_name: _Optional[str] = ..., csr_der: _Optional[bytes] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, token: _Optional[str] = ..., node_name: _Optional[str] = ..., csr_der: _Optional[bytes] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class EnrollResponse(_message.Message):
     __slots__ = ("certificate_chain_pem", "trust_bundle_pem", "expires_at_ms", "node_id", "trust_domain", "coordinators")
@@ -99,7 +99,7 @@ class ListOptions(_message.Message):
     all_namespaces: bool
     page_size: int
     page_token: str
-    def __init__(self, label_selector: _Optional[str] = ..., namespace: _Optional[str] = ..., all_namespaces: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    def __init__(self, label_selector: _Optional[str] = ..., namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class CreateTokenRequest(_message.Message):
     __slots__ = ("node_pattern", "region", "zone", "labels", "ttl_ms", "max_uses")
@@ -208,7 +208,7 @@ class GpuUse(_message.Message):
     name: str
     replicas: int
     exclusive: bool
-    def __init__(self, name: _Optional[str] = ..., replicas: _Optional[int] = ..., exclusive: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., replicas: _Optional[int] = ..., exclusive: _Optional[bool] = ...) -> None: ...
 
 class GetPathRequest(_message.Message):
     __slots__ = ("source", "target")
@@ -322,7 +322,7 @@ class WatchNodesResponse(_message.Message):
     deleted_id: str
     revision: int
     synced: bool
-    def __init__(self, node: _Optional[_Union[NodeView, _Mapping]] = ..., deleted_id: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, node: _Optional[_Union[NodeView, _Mapping]] = ..., deleted_id: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class UpdateNodeRequest(_message.Message):
     __slots__ = ("id", "cordoned", "draining", "set_labels", "remove_labels", "set_taints", "remove_taints", "erase_data")
@@ -349,7 +349,7 @@ class UpdateNodeRequest(_message.Message):
     set_taints: _containers.RepeatedCompositeFieldContainer[_types_pb2.Taint]
     remove_taints: _containers.RepeatedScalarFieldContainer[str]
     erase_data: bool
-    def __init__(self, id: _Optional[str] = ..., cordoned: bool = ..., draining: bool = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., set_taints: _Optional[_Iterable[_Union[_types_pb2.Taint, _Mapping]]] = ..., remove_taints: _Optional[_Iterable[str]] = ..., erase_data: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., cordoned: _Optional[bool] = ..., draining: _Optional[bool] = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., set_taints: _Optional[_Iterable[_Union[_types_pb2.Taint, _Mapping]]] = ..., remove_taints: _Optional[_Iterable[str]] = ..., erase_data: _Optional[bool] = ...) -> None: ...
 
 class UpdateNodeResponse(_message.Message):
     __slots__ = ("node",)
@@ -369,7 +369,7 @@ class RemoveNodeRequest(_message.Message):
     abandon_volumes: bool
     abandon_objects: bool
     abandon_images: bool
-    def __init__(self, id: _Optional[str] = ..., force: bool = ..., abandon_volumes: bool = ..., abandon_objects: bool = ..., abandon_images: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., force: _Optional[bool] = ..., abandon_volumes: _Optional[bool] = ..., abandon_objects: _Optional[bool] = ..., abandon_images: _Optional[bool] = ...) -> None: ...
 
 class RemoveNodeResponse(_message.Message):
     __slots__ = ()
@@ -401,7 +401,7 @@ class UpdateWorkloadRequest(_message.Message):
     expected_revision: int
     erase_data: bool
     allow_wider: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., erase_data: bool = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., erase_data: _Optional[bool] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class UpdateWorkloadResponse(_message.Message):
     __slots__ = ("workload",)
@@ -429,7 +429,7 @@ class ApplyWorkloadsRequest(_message.Message):
     erase_data: bool
     take_over: bool
     allow_wider: bool
-    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., dry_run: bool = ..., erase_data: bool = ..., take_over: bool = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., dry_run: _Optional[bool] = ..., erase_data: _Optional[bool] = ..., take_over: _Optional[bool] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class ApplyOutcome(_message.Message):
     __slots__ = ("namespace", "name", "changed", "error_code", "error_message", "revision", "error_reason", "error_remedy")
@@ -521,7 +521,7 @@ class WatchWorkloadsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class ScaleWorkloadRequest(_message.Message):
     __slots__ = ("namespace", "name", "replicas", "erase_data")
@@ -533,7 +533,7 @@ class ScaleWorkloadRequest(_message.Message):
     name: str
     replicas: int
     erase_data: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., replicas: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., replicas: _Optional[int] = ..., erase_data: _Optional[bool] = ...) -> None: ...
 
 class ScaleWorkloadResponse(_message.Message):
     __slots__ = ("workload",)
@@ -549,7 +549,7 @@ class RestartWorkloadRequest(_message.Message):
     namespace: str
     name: str
     erase_data: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., erase_data: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., erase_data: _Optional[bool] = ...) -> None: ...
 
 class RestartWorkloadResponse(_message.Message):
     __slots__ = ("workload",)
@@ -571,7 +571,7 @@ class StopWorkloadsRequest(_message.Message):
     grace_ms: int
     erase_data: bool
     containers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ..., erase_data: bool = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ..., erase_data: _Optional[bool] = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StopWorkloadsResponse(_message.Message):
     __slots__ = ("workloads",)
@@ -597,7 +597,7 @@ class StartWorkloadsRequest(_message.Message):
     grace_ms: int
     erase_data: bool
     containers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: bool = ..., restart: bool = ..., grace_ms: _Optional[int] = ..., erase_data: bool = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: _Optional[bool] = ..., restart: _Optional[bool] = ..., grace_ms: _Optional[int] = ..., erase_data: _Optional[bool] = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StartWorkloadsResponse(_message.Message):
     __slots__ = ("workloads",)
@@ -641,7 +641,7 @@ class ListReplicasRequest(_message.Message):
     workload: str
     node_id: str
     omit_scores: bool
-    def __init__(self, options: _Optional[_Union[ListOptions, _Mapping]] = ..., workload: _Optional[str] = ..., node_id: _Optional[str] = ..., omit_scores: bool = ...) -> None: ...
+    def __init__(self, options: _Optional[_Union[ListOptions, _Mapping]] = ..., workload: _Optional[str] = ..., node_id: _Optional[str] = ..., omit_scores: _Optional[bool] = ...) -> None: ...
 
 class ListReplicasResponse(_message.Message):
     __slots__ = ("replicas", "next_page_token", "revision")
@@ -665,7 +665,7 @@ class WatchReplicasRequest(_message.Message):
     node_id: str
     from_revision: int
     omit_scores: bool
-    def __init__(self, options: _Optional[_Union[ListOptions, _Mapping]] = ..., workload: _Optional[str] = ..., node_id: _Optional[str] = ..., from_revision: _Optional[int] = ..., omit_scores: bool = ...) -> None: ...
+    def __init__(self, options: _Optional[_Union[ListOptions, _Mapping]] = ..., workload: _Optional[str] = ..., node_id: _Optional[str] = ..., from_revision: _Optional[int] = ..., omit_scores: _Optional[bool] = ...) -> None: ...
 
 class WatchReplicasResponse(_message.Message):
     __slots__ = ("replica", "deleted_id", "revision", "synced")
@@ -677,7 +677,7 @@ class WatchReplicasResponse(_message.Message):
     deleted_id: str
     revision: int
     synced: bool
-    def __init__(self, replica: _Optional[_Union[_types_pb2.Replica, _Mapping]] = ..., deleted_id: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, replica: _Optional[_Union[_types_pb2.Replica, _Mapping]] = ..., deleted_id: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class LogsRequest(_message.Message):
     __slots__ = ("namespace", "replica_id", "container", "follow", "tail_lines", "since_ms", "timestamps", "previous", "from_position", "ingress", "node_id")
@@ -703,7 +703,7 @@ class LogsRequest(_message.Message):
     from_position: int
     ingress: str
     node_id: str
-    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., follow: bool = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ..., timestamps: bool = ..., previous: bool = ..., from_position: _Optional[int] = ..., ingress: _Optional[str] = ..., node_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., follow: _Optional[bool] = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ..., timestamps: _Optional[bool] = ..., previous: _Optional[bool] = ..., from_position: _Optional[int] = ..., ingress: _Optional[str] = ..., node_id: _Optional[str] = ...) -> None: ...
 
 class LogsResponse(_message.Message):
     __slots__ = ("data", "position", "missed_bytes")
@@ -727,7 +727,7 @@ class ExecRequest(_message.Message):
     stdin_closed: bool
     resize: _session_pb2.TerminalSize
     signal: int
-    def __init__(self, start: _Optional[_Union[ExecStart, _Mapping]] = ..., stdin: _Optional[bytes] = ..., stdin_closed: bool = ..., resize: _Optional[_Union[_session_pb2.TerminalSize, _Mapping]] = ..., signal: _Optional[int] = ...) -> None: ...
+    def __init__(self, start: _Optional[_Union[ExecStart, _Mapping]] = ..., stdin: _Optional[bytes] = ..., stdin_closed: _Optional[bool] = ..., resize: _Optional[_Union[_session_pb2.TerminalSize, _Mapping]] = ..., signal: _Optional[int] = ...) -> None: ...
 
 class ExecStart(_message.Message):
     __slots__ = ("namespace", "replica_id", "container", "command", "tty", "stdin", "size", "options")
@@ -747,7 +747,7 @@ class ExecStart(_message.Message):
     stdin: bool
     size: _session_pb2.TerminalSize
     options: _session_pb2.ExecOptions
-    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: bool = ..., stdin: bool = ..., size: _Optional[_Union[_session_pb2.TerminalSize, _Mapping]] = ..., options: _Optional[_Union[_session_pb2.ExecOptions, _Mapping]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: _Optional[bool] = ..., stdin: _Optional[bool] = ..., size: _Optional[_Union[_session_pb2.TerminalSize, _Mapping]] = ..., options: _Optional[_Union[_session_pb2.ExecOptions, _Mapping]] = ...) -> None: ...
 
 class ExecResponse(_message.Message):
     __slots__ = ("stdout", "stderr", "exit_code", "started")
@@ -759,7 +759,7 @@ class ExecResponse(_message.Message):
     stderr: bytes
     exit_code: int
     started: bool
-    def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., started: bool = ...) -> None: ...
+    def __init__(self, stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., exit_code: _Optional[int] = ..., started: _Optional[bool] = ...) -> None: ...
 
 class PortForwardRequest(_message.Message):
     __slots__ = ("start", "data", "data_end", "received_bytes")
@@ -771,7 +771,7 @@ class PortForwardRequest(_message.Message):
     data: bytes
     data_end: bool
     received_bytes: int
-    def __init__(self, start: _Optional[_Union[PortForwardStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, start: _Optional[_Union[PortForwardStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class PortForwardStart(_message.Message):
     __slots__ = ("namespace", "replica_id", "port")
@@ -793,7 +793,7 @@ class PortForwardResponse(_message.Message):
     data: bytes
     data_end: bool
     received_bytes: int
-    def __init__(self, connected: bool = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, connected: _Optional[bool] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class CopyRequest(_message.Message):
     __slots__ = ("start", "data", "data_end", "received_bytes")
@@ -805,7 +805,7 @@ class CopyRequest(_message.Message):
     data: bytes
     data_end: bool
     received_bytes: int
-    def __init__(self, start: _Optional[_Union[CopyStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, start: _Optional[_Union[CopyStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class CopyStart(_message.Message):
     __slots__ = ("namespace", "replica_id", "container", "path", "upload", "contents", "volume", "keep_owners", "compare", "import_step", "mirror", "node_id")
@@ -833,7 +833,7 @@ class CopyStart(_message.Message):
     import_step: _session_pb2.ImportStep
     mirror: _session_pb2.MirrorStep
     node_id: str
-    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., keep_owners: bool = ..., compare: _Optional[_Union[_session_pb2.FileComparison, _Mapping]] = ..., import_step: _Optional[_Union[_session_pb2.ImportStep, _Mapping]] = ..., mirror: _Optional[_Union[_session_pb2.MirrorStep, _Mapping]] = ..., node_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: _Optional[bool] = ..., contents: _Optional[bool] = ..., volume: _Optional[str] = ..., keep_owners: _Optional[bool] = ..., compare: _Optional[_Union[_session_pb2.FileComparison, _Mapping]] = ..., import_step: _Optional[_Union[_session_pb2.ImportStep, _Mapping]] = ..., mirror: _Optional[_Union[_session_pb2.MirrorStep, _Mapping]] = ..., node_id: _Optional[str] = ...) -> None: ...
 
 class CopyResponse(_message.Message):
     __slots__ = ("started", "data", "data_end", "report", "received_bytes")
@@ -847,7 +847,7 @@ class CopyResponse(_message.Message):
     data_end: bool
     report: _session_pb2.CopyReport
     received_bytes: int
-    def __init__(self, started: bool = ..., data: _Optional[bytes] = ..., data_end: bool = ..., report: _Optional[_Union[_session_pb2.CopyReport, _Mapping]] = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, started: _Optional[bool] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., report: _Optional[_Union[_session_pb2.CopyReport, _Mapping]] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class GetUsageRequest(_message.Message):
     __slots__ = ("options", "workload", "node_id", "replica_ids")
@@ -903,7 +903,7 @@ class PruneImagesRequest(_message.Message):
     node_id: str
     unused_for_ms: int
     force: bool
-    def __init__(self, node_id: _Optional[str] = ..., unused_for_ms: _Optional[int] = ..., force: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., unused_for_ms: _Optional[int] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class PruneImagesResponse(_message.Message):
     __slots__ = ("images",)
@@ -919,7 +919,7 @@ class ImportImageRequest(_message.Message):
     start: ImportStart
     data: bytes
     end: bool
-    def __init__(self, start: _Optional[_Union[ImportStart, _Mapping]] = ..., data: _Optional[bytes] = ..., end: bool = ...) -> None: ...
+    def __init__(self, start: _Optional[_Union[ImportStart, _Mapping]] = ..., data: _Optional[bytes] = ..., end: _Optional[bool] = ...) -> None: ...
 
 class ImportStart(_message.Message):
     __slots__ = ("node_id", "reference")
@@ -1017,7 +1017,7 @@ class WhoAmIResponse(_message.Message):
     token_id: str
     token_expires_at_ms: int
     in_person: bool
-    def __init__(self, id: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., certificate_expires_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., token_id: _Optional[str] = ..., token_expires_at_ms: _Optional[int] = ..., in_person: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., certificate_expires_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., token_id: _Optional[str] = ..., token_expires_at_ms: _Optional[int] = ..., in_person: _Optional[bool] = ...) -> None: ...
 
 class RenewUserCertificateRequest(_message.Message):
     __slots__ = ("csr_der",)
@@ -1045,7 +1045,7 @@ class ListEventsRequest(_message.Message):
     type_prefix: str
     resource: str
     limit: int
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., type_prefix: _Optional[str] = ..., resource: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., type_prefix: _Optional[str] = ..., resource: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class ListEventsResponse(_message.Message):
     __slots__ = ("events", "revision")
@@ -1069,7 +1069,7 @@ class WatchEventsRequest(_message.Message):
     resource: str
     from_index: int
     from_sequence: int
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., type_prefix: _Optional[str] = ..., resource: _Optional[str] = ..., from_index: _Optional[int] = ..., from_sequence: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., type_prefix: _Optional[str] = ..., resource: _Optional[str] = ..., from_index: _Optional[int] = ..., from_sequence: _Optional[int] = ...) -> None: ...
 
 class WatchEventsResponse(_message.Message):
     __slots__ = ("event",)
@@ -1112,7 +1112,7 @@ class GetStatusRequest(_message.Message):
     __slots__ = ("omit_state_hash",)
     OMIT_STATE_HASH_FIELD_NUMBER: _ClassVar[int]
     omit_state_hash: bool
-    def __init__(self, omit_state_hash: bool = ...) -> None: ...
+    def __init__(self, omit_state_hash: _Optional[bool] = ...) -> None: ...
 
 class CoordinatorView(_message.Message):
     __slots__ = ("coordinator", "role", "match_index", "contact_age_ms", "asked", "round_trip_us")
@@ -1128,7 +1128,7 @@ class CoordinatorView(_message.Message):
     contact_age_ms: int
     asked: bool
     round_trip_us: int
-    def __init__(self, coordinator: _Optional[_Union[_types_pb2.Coordinator, _Mapping]] = ..., role: _Optional[str] = ..., match_index: _Optional[int] = ..., contact_age_ms: _Optional[int] = ..., asked: bool = ..., round_trip_us: _Optional[int] = ...) -> None: ...
+    def __init__(self, coordinator: _Optional[_Union[_types_pb2.Coordinator, _Mapping]] = ..., role: _Optional[str] = ..., match_index: _Optional[int] = ..., contact_age_ms: _Optional[int] = ..., asked: _Optional[bool] = ..., round_trip_us: _Optional[int] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
     __slots__ = ("version", "coordinator_id", "trust_domain", "commit_index", "applied_index", "term", "state_hash", "nodes_ready", "nodes_total", "workloads", "replicas_ready", "replicas_desired", "score_weights", "store_engine", "wall_clock_ms", "role", "leader_id", "coordinators", "first_index", "last_index", "data_free_bytes", "data_total_bytes", "backup_interval_ms", "last_backup_at_ms", "backup_failure", "authority_expires_at_ms", "master_key_source", "master_key_problem", "master_key_notice", "heartbeat_interval_ms", "heartbeat_interval_cause", "heartbeat_interval_battery_ms", "machine_id", "fabric_changed_at_ms", "backup_copies", "recovery_key_id", "recovery_key_file", "recovery_failures", "node_readmission_window_ms", "left_behind", "shared_settings", "console_url")
@@ -1255,7 +1255,7 @@ class BackupCopy(_message.Message):
     node_id: str
     machine_id: str
     size_bytes: int
-    def __init__(self, place: _Optional[str] = ..., current_at_ms: _Optional[int] = ..., fabric_changed_at_ms: _Optional[int] = ..., continuous: bool = ..., node_id: _Optional[str] = ..., machine_id: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, place: _Optional[str] = ..., current_at_ms: _Optional[int] = ..., fabric_changed_at_ms: _Optional[int] = ..., continuous: _Optional[bool] = ..., node_id: _Optional[str] = ..., machine_id: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class ListCoordinatorsRequest(_message.Message):
     __slots__ = ()
@@ -1347,7 +1347,7 @@ class ControlRolloutRequest(_message.Message):
     to_generation: int
     erase_data: bool
     allow_wider: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_types_pb2.RolloutAction, str]] = ..., to_generation: _Optional[int] = ..., erase_data: bool = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_types_pb2.RolloutAction, str]] = ..., to_generation: _Optional[int] = ..., erase_data: _Optional[bool] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class ControlRolloutResponse(_message.Message):
     __slots__ = ("workload",)
@@ -1464,7 +1464,7 @@ class DataAtStake(_message.Message):
     used_bytes: int
     protected: bool
     chunks: int
-    def __init__(self, namespace: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., effect: _Optional[str] = ..., node_id: _Optional[str] = ..., workloads: _Optional[_Iterable[str]] = ..., replica_id: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., protected: bool = ..., chunks: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., effect: _Optional[str] = ..., node_id: _Optional[str] = ..., workloads: _Optional[_Iterable[str]] = ..., replica_id: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., protected: _Optional[bool] = ..., chunks: _Optional[int] = ...) -> None: ...
 
 class SimulateRequest(_message.Message):
     __slots__ = ("drop_nodes", "drop_zones", "at_ms")

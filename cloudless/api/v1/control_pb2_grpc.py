@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class EnrollmentServiceStub(object):
+class EnrollmentServiceStub:
     """Served on the enrolment listener, without a client certificate.
     """
 
@@ -53,7 +53,7 @@ class EnrollmentServiceStub(object):
                 _registered_method=True)
 
 
-class EnrollmentServiceServicer(object):
+class EnrollmentServiceServicer:
     """Served on the enrolment listener, without a client certificate.
     """
 
@@ -105,7 +105,7 @@ def add_EnrollmentServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class EnrollmentService(object):
+class EnrollmentService:
     """Served on the enrolment listener, without a client certificate.
     """
 
@@ -191,7 +191,7 @@ class EnrollmentService(object):
             _registered_method=True)
 
 
-class TokenServiceStub(object):
+class TokenServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -217,7 +217,7 @@ class TokenServiceStub(object):
                 _registered_method=True)
 
 
-class TokenServiceServicer(object):
+class TokenServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CreateToken(self, request, context):
@@ -264,7 +264,7 @@ def add_TokenServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class TokenService(object):
+class TokenService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -349,7 +349,7 @@ class TokenService(object):
             _registered_method=True)
 
 
-class NodeServiceStub(object):
+class NodeServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -400,7 +400,7 @@ class NodeServiceStub(object):
                 _registered_method=True)
 
 
-class NodeServiceServicer(object):
+class NodeServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetNode(self, request, context):
@@ -506,7 +506,7 @@ def add_NodeServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class NodeService(object):
+class NodeService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -726,7 +726,7 @@ class NodeService(object):
             _registered_method=True)
 
 
-class WorkloadServiceStub(object):
+class WorkloadServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -852,7 +852,7 @@ class WorkloadServiceStub(object):
                 _registered_method=True)
 
 
-class WorkloadServiceServicer(object):
+class WorkloadServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CreateWorkload(self, request, context):
@@ -1130,7 +1130,7 @@ def add_WorkloadServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class WorkloadService(object):
+class WorkloadService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -1755,7 +1755,7 @@ class WorkloadService(object):
             _registered_method=True)
 
 
-class ImageServiceStub(object):
+class ImageServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -1786,7 +1786,7 @@ class ImageServiceStub(object):
                 _registered_method=True)
 
 
-class ImageServiceServicer(object):
+class ImageServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ImportImage(self, request_iterator, context):
@@ -1846,7 +1846,7 @@ def add_ImageServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ImageService(object):
+class ImageService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -1958,7 +1958,7 @@ class ImageService(object):
             _registered_method=True)
 
 
-class UserServiceStub(object):
+class UserServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -1994,7 +1994,7 @@ class UserServiceStub(object):
                 _registered_method=True)
 
 
-class UserServiceServicer(object):
+class UserServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutUser(self, request, context):
@@ -2066,7 +2066,7 @@ def add_UserServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class UserService(object):
+class UserService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -2205,7 +2205,7 @@ class UserService(object):
             _registered_method=True)
 
 
-class EventServiceStub(object):
+class EventServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -2226,7 +2226,7 @@ class EventServiceStub(object):
                 _registered_method=True)
 
 
-class EventServiceServicer(object):
+class EventServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListEvents(self, request, context):
@@ -2262,7 +2262,7 @@ def add_EventServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class EventService(object):
+class EventService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -2320,7 +2320,7 @@ class EventService(object):
             _registered_method=True)
 
 
-class ClusterServiceStub(object):
+class ClusterServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -2371,7 +2371,7 @@ class ClusterServiceStub(object):
                 _registered_method=True)
 
 
-class ClusterServiceServicer(object):
+class ClusterServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetStatus(self, request, context):
@@ -2478,7 +2478,7 @@ def add_ClusterServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ClusterService(object):
+class ClusterService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -2698,7 +2698,7 @@ class ClusterService(object):
             _registered_method=True)
 
 
-class PlanningServiceStub(object):
+class PlanningServiceStub:
     """Explains and previews scheduling decisions. All methods are read-only and run the real scheduler on a snapshot of the
     state.
     """
@@ -2726,7 +2726,7 @@ class PlanningServiceStub(object):
                 _registered_method=True)
 
 
-class PlanningServiceServicer(object):
+class PlanningServiceServicer:
     """Explains and previews scheduling decisions. All methods are read-only and run the real scheduler on a snapshot of the
     state.
     """
@@ -2779,7 +2779,7 @@ def add_PlanningServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class PlanningService(object):
+class PlanningService:
     """Explains and previews scheduling decisions. All methods are read-only and run the real scheduler on a snapshot of the
     state.
     """

@@ -24,7 +24,7 @@ class PutServiceRequest(_message.Message):
     dry_run: bool
     take_over: bool
     allow_wider: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.ServiceSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.ServiceSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class PutServiceResponse(_message.Message):
     __slots__ = ("service", "changed")
@@ -84,7 +84,7 @@ class WatchServicesResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, service: _Optional[_Union[_service_pb2.Service, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, service: _Optional[_Union[_service_pb2.Service, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteServiceRequest(_message.Message):
     __slots__ = ("namespace", "name", "expected_revision")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import discovery_pb2 as cloudless_dot_api_dot_v1_dot_discovery__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class DiscoveryServiceStub(object):
+class DiscoveryServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -62,7 +62,7 @@ class DiscoveryServiceStub(object):
                 _registered_method=True)
 
 
-class DiscoveryServiceServicer(object):
+class DiscoveryServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutService(self, request, context):
@@ -133,7 +133,7 @@ def add_DiscoveryServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class DiscoveryService(object):
+class DiscoveryService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -61,7 +61,7 @@ class PutDisruptionBudgetRequest(_message.Message):
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[DisruptionBudgetSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[DisruptionBudgetSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutDisruptionBudgetResponse(_message.Message):
     __slots__ = ("disruptionbudget", "changed")
@@ -121,7 +121,7 @@ class WatchDisruptionBudgetsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, disruptionbudget: _Optional[_Union[DisruptionBudget, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, disruptionbudget: _Optional[_Union[DisruptionBudget, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteDisruptionBudgetRequest(_message.Message):
     __slots__ = ("namespace", "name")

@@ -30,7 +30,7 @@ class Audience(_message.Message):
     checker: str
     credential: str
     device_networks: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, networks: _Optional[_Iterable[str]] = ..., devices: bool = ..., except_networks: _Optional[_Iterable[str]] = ..., login_users: _Optional[_Iterable[str]] = ..., login_groups: _Optional[_Iterable[str]] = ..., password_secret: _Optional[str] = ..., checker: _Optional[str] = ..., credential: _Optional[str] = ..., device_networks: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, networks: _Optional[_Iterable[str]] = ..., devices: _Optional[bool] = ..., except_networks: _Optional[_Iterable[str]] = ..., login_users: _Optional[_Iterable[str]] = ..., login_groups: _Optional[_Iterable[str]] = ..., password_secret: _Optional[str] = ..., checker: _Optional[str] = ..., credential: _Optional[str] = ..., device_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Exposure(_message.Message):
     __slots__ = ("type", "kind", "namespace", "name", "app", "address", "target", "audience", "audience_kind", "open_to", "host", "port", "domain", "service", "outage", "taken_down")
@@ -66,7 +66,7 @@ class Exposure(_message.Message):
     service: str
     outage: str
     taken_down: str
-    def __init__(self, type: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., app: _Optional[str] = ..., address: _Optional[str] = ..., target: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., audience_kind: _Optional[str] = ..., open_to: _Optional[str] = ..., host: _Optional[str] = ..., port: _Optional[int] = ..., domain: bool = ..., service: _Optional[str] = ..., outage: _Optional[str] = ..., taken_down: _Optional[str] = ...) -> None: ...
+    def __init__(self, type: _Optional[str] = ..., kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., app: _Optional[str] = ..., address: _Optional[str] = ..., target: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., audience_kind: _Optional[str] = ..., open_to: _Optional[str] = ..., host: _Optional[str] = ..., port: _Optional[int] = ..., domain: _Optional[bool] = ..., service: _Optional[str] = ..., outage: _Optional[str] = ..., taken_down: _Optional[str] = ...) -> None: ...
 
 class ListExposuresRequest(_message.Message):
     __slots__ = ("namespace", "all_namespaces", "app", "only_records")
@@ -78,7 +78,7 @@ class ListExposuresRequest(_message.Message):
     all_namespaces: bool
     app: str
     only_records: bool
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., app: _Optional[str] = ..., only_records: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., app: _Optional[str] = ..., only_records: _Optional[bool] = ...) -> None: ...
 
 class ListExposuresResponse(_message.Message):
     __slots__ = ("exposures", "omitted", "remembered", "records")
@@ -122,7 +122,7 @@ class PutDomainRequest(_message.Message):
     add: bool
     remove_users: _containers.RepeatedScalarFieldContainer[str]
     allow_wider: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., host: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[int] = ..., anyone: bool = ..., networks: _Optional[_Iterable[str]] = ..., devices: bool = ..., users: _Optional[_Iterable[str]] = ..., groups: _Optional[_Iterable[str]] = ..., dry_run: bool = ..., add: bool = ..., remove_users: _Optional[_Iterable[str]] = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., host: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[int] = ..., anyone: _Optional[bool] = ..., networks: _Optional[_Iterable[str]] = ..., devices: _Optional[bool] = ..., users: _Optional[_Iterable[str]] = ..., groups: _Optional[_Iterable[str]] = ..., dry_run: _Optional[bool] = ..., add: _Optional[bool] = ..., remove_users: _Optional[_Iterable[str]] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class PutDomainResponse(_message.Message):
     __slots__ = ("changed", "exposures", "plan", "service", "port", "guessed", "earlier")
@@ -140,7 +140,7 @@ class PutDomainResponse(_message.Message):
     port: int
     guessed: bool
     earlier: Audience
-    def __init__(self, changed: _Optional[str] = ..., exposures: _Optional[_Iterable[_Union[Exposure, _Mapping]]] = ..., plan: _Optional[_Union[_change_pb2.ChangePlan, _Mapping]] = ..., service: _Optional[str] = ..., port: _Optional[int] = ..., guessed: bool = ..., earlier: _Optional[_Union[Audience, _Mapping]] = ...) -> None: ...
+    def __init__(self, changed: _Optional[str] = ..., exposures: _Optional[_Iterable[_Union[Exposure, _Mapping]]] = ..., plan: _Optional[_Union[_change_pb2.ChangePlan, _Mapping]] = ..., service: _Optional[str] = ..., port: _Optional[int] = ..., guessed: _Optional[bool] = ..., earlier: _Optional[_Union[Audience, _Mapping]] = ...) -> None: ...
 
 class DeleteDomainRequest(_message.Message):
     __slots__ = ("namespace", "name", "host")
@@ -182,7 +182,7 @@ class CheckDomainResponse(_message.Message):
     OFFERS_ACME_FIELD_NUMBER: _ClassVar[int]
     checks: _containers.RepeatedCompositeFieldContainer[DomainCheck]
     offers_acme: bool
-    def __init__(self, checks: _Optional[_Iterable[_Union[DomainCheck, _Mapping]]] = ..., offers_acme: bool = ...) -> None: ...
+    def __init__(self, checks: _Optional[_Iterable[_Union[DomainCheck, _Mapping]]] = ..., offers_acme: _Optional[bool] = ...) -> None: ...
 
 class GetAcmeRequest(_message.Message):
     __slots__ = ()
@@ -202,7 +202,7 @@ class GetAcmeResponse(_message.Message):
     agreed_at_ms: int
     contact: str
     has_own_root: bool
-    def __init__(self, directory_url: _Optional[str] = ..., source: _Optional[str] = ..., agreed: bool = ..., agreed_at_ms: _Optional[int] = ..., contact: _Optional[str] = ..., has_own_root: bool = ...) -> None: ...
+    def __init__(self, directory_url: _Optional[str] = ..., source: _Optional[str] = ..., agreed: _Optional[bool] = ..., agreed_at_ms: _Optional[int] = ..., contact: _Optional[str] = ..., has_own_root: _Optional[bool] = ...) -> None: ...
 
 class PutAcmeRequest(_message.Message):
     __slots__ = ("agree_to_terms", "directory_url", "contact", "ca_pem")
@@ -214,7 +214,7 @@ class PutAcmeRequest(_message.Message):
     directory_url: str
     contact: str
     ca_pem: str
-    def __init__(self, agree_to_terms: bool = ..., directory_url: _Optional[str] = ..., contact: _Optional[str] = ..., ca_pem: _Optional[str] = ...) -> None: ...
+    def __init__(self, agree_to_terms: _Optional[bool] = ..., directory_url: _Optional[str] = ..., contact: _Optional[str] = ..., ca_pem: _Optional[str] = ...) -> None: ...
 
 class PutAcmeResponse(_message.Message):
     __slots__ = ("changed",)
@@ -244,7 +244,7 @@ class KnownBypass(_message.Message):
     audience: Audience
     volumes: _containers.RepeatedScalarFieldContainer[str]
     agreed: bool
-    def __init__(self, name: _Optional[str] = ..., path: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., volumes: _Optional[_Iterable[str]] = ..., agreed: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., path: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., volumes: _Optional[_Iterable[str]] = ..., agreed: _Optional[bool] = ...) -> None: ...
 
 class HostGuard(_message.Message):
     __slots__ = ("host", "path", "audience", "by_hand", "declared", "app", "ingress", "serves", "bypasses")
@@ -266,7 +266,7 @@ class HostGuard(_message.Message):
     ingress: str
     serves: _containers.RepeatedScalarFieldContainer[str]
     bypasses: _containers.RepeatedCompositeFieldContainer[KnownBypass]
-    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., by_hand: _Optional[_Union[_ingress_pb2.IngressSpec, _Mapping]] = ..., declared: bool = ..., app: _Optional[str] = ..., ingress: _Optional[str] = ..., serves: _Optional[_Iterable[str]] = ..., bypasses: _Optional[_Iterable[_Union[KnownBypass, _Mapping]]] = ...) -> None: ...
+    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., audience: _Optional[_Union[Audience, _Mapping]] = ..., by_hand: _Optional[_Union[_ingress_pb2.IngressSpec, _Mapping]] = ..., declared: _Optional[bool] = ..., app: _Optional[str] = ..., ingress: _Optional[str] = ..., serves: _Optional[_Iterable[str]] = ..., bypasses: _Optional[_Iterable[_Union[KnownBypass, _Mapping]]] = ...) -> None: ...
 
 class HostAudience(_message.Message):
     __slots__ = ("metadata", "spec", "revision")

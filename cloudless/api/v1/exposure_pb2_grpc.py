@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import exposure_pb2 as cloudless_dot_api_dot_v1_dot_exposure__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class ExposureServiceStub(object):
+class ExposureServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -72,7 +72,7 @@ class ExposureServiceStub(object):
                 _registered_method=True)
 
 
-class ExposureServiceServicer(object):
+class ExposureServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListExposures(self, request, context):
@@ -171,7 +171,7 @@ def add_ExposureServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ExposureService(object):
+class ExposureService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

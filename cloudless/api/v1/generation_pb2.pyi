@@ -13,7 +13,7 @@ class AcceptOlderNodeRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     id: str
     dry_run: bool
-    def __init__(self, id: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class AcceptOlderNodeResponse(_message.Message):
     __slots__ = ("volumes",)
@@ -29,7 +29,7 @@ class AcceptOlderVolumeRequest(_message.Message):
     namespace: str
     name: str
     dry_run: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class AcceptOlderVolumeResponse(_message.Message):
     __slots__ = ()
@@ -65,7 +65,7 @@ class RefusedDevice(_message.Message):
     address: str
     machine_id: str
     at_ms: int
-    def __init__(self, older: bool = ..., generation: _Optional[int] = ..., address: _Optional[str] = ..., machine_id: _Optional[str] = ..., at_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, older: _Optional[bool] = ..., generation: _Optional[int] = ..., address: _Optional[str] = ..., machine_id: _Optional[str] = ..., at_ms: _Optional[int] = ...) -> None: ...
 
 class RecordGeneration(_message.Message):
     __slots__ = ("node_id", "generation", "instance_id", "refused")

@@ -40,7 +40,7 @@ class PutHostGrantRequest(_message.Message):
     spec: HostGrantSpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[HostGrantSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[HostGrantSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class PutHostGrantResponse(_message.Message):
     __slots__ = ("hostgrant", "changed")
@@ -100,7 +100,7 @@ class WatchHostGrantsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, hostgrant: _Optional[_Union[HostGrant, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, hostgrant: _Optional[_Union[HostGrant, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteHostGrantRequest(_message.Message):
     __slots__ = ("namespace", "name")

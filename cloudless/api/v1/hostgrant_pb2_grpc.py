@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import hostgrant_pb2 as cloudless_dot_api_dot_v1_dot_hostgrant__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class HostGrantServiceStub(object):
+class HostGrantServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -62,7 +62,7 @@ class HostGrantServiceStub(object):
                 _registered_method=True)
 
 
-class HostGrantServiceServicer(object):
+class HostGrantServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutHostGrant(self, request, context):
@@ -134,7 +134,7 @@ def add_HostGrantServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class HostGrantService(object):
+class HostGrantService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -25,7 +25,7 @@ class IngressForwardAuth(_message.Message):
     sign_in_url: str
     method: str
     insecure_skip_verify: bool
-    def __init__(self, url: _Optional[str] = ..., style: _Optional[str] = ..., response_headers: _Optional[_Iterable[str]] = ..., request_headers: _Optional[_Iterable[str]] = ..., cookies: _Optional[_Iterable[str]] = ..., sign_in_url: _Optional[str] = ..., method: _Optional[str] = ..., insecure_skip_verify: bool = ...) -> None: ...
+    def __init__(self, url: _Optional[str] = ..., style: _Optional[str] = ..., response_headers: _Optional[_Iterable[str]] = ..., request_headers: _Optional[_Iterable[str]] = ..., cookies: _Optional[_Iterable[str]] = ..., sign_in_url: _Optional[str] = ..., method: _Optional[str] = ..., insecure_skip_verify: _Optional[bool] = ...) -> None: ...
 
 class IngressLogin(_message.Message):
     __slots__ = ("users", "groups")

@@ -19,7 +19,7 @@ class IngressCondition(_message.Message):
     values: _containers.RepeatedScalarFieldContainer[str]
     regex: str
     negate: bool
-    def __init__(self, type: _Optional[str] = ..., name: _Optional[str] = ..., values: _Optional[_Iterable[str]] = ..., regex: _Optional[str] = ..., negate: bool = ...) -> None: ...
+    def __init__(self, type: _Optional[str] = ..., name: _Optional[str] = ..., values: _Optional[_Iterable[str]] = ..., regex: _Optional[str] = ..., negate: _Optional[bool] = ...) -> None: ...
 
 class IngressHeaders(_message.Message):
     __slots__ = ("remove", "set", "add", "https_only")
@@ -45,7 +45,7 @@ class IngressHeaders(_message.Message):
     set: _containers.ScalarMap[str, str]
     add: _containers.ScalarMap[str, str]
     https_only: bool
-    def __init__(self, remove: _Optional[_Iterable[str]] = ..., set: _Optional[_Mapping[str, str]] = ..., add: _Optional[_Mapping[str, str]] = ..., https_only: bool = ...) -> None: ...
+    def __init__(self, remove: _Optional[_Iterable[str]] = ..., set: _Optional[_Mapping[str, str]] = ..., add: _Optional[_Mapping[str, str]] = ..., https_only: _Optional[bool] = ...) -> None: ...
 
 class IngressRedirect(_message.Message):
     __slots__ = ("scheme", "port", "regex", "to", "status", "permanent")
@@ -61,7 +61,7 @@ class IngressRedirect(_message.Message):
     to: str
     status: int
     permanent: bool
-    def __init__(self, scheme: _Optional[str] = ..., port: _Optional[int] = ..., regex: _Optional[str] = ..., to: _Optional[str] = ..., status: _Optional[int] = ..., permanent: bool = ...) -> None: ...
+    def __init__(self, scheme: _Optional[str] = ..., port: _Optional[int] = ..., regex: _Optional[str] = ..., to: _Optional[str] = ..., status: _Optional[int] = ..., permanent: _Optional[bool] = ...) -> None: ...
 
 class IngressRewrite(_message.Message):
     __slots__ = ("strip_prefixes", "strip_regex", "add_prefix", "regex", "to")
@@ -93,7 +93,7 @@ class IngressCors(_message.Message):
     expose_headers: _containers.RepeatedScalarFieldContainer[str]
     allow_credentials: bool
     max_age_ms: int
-    def __init__(self, allow_origins: _Optional[_Iterable[str]] = ..., allow_origin_regexes: _Optional[_Iterable[str]] = ..., allow_methods: _Optional[_Iterable[str]] = ..., allow_headers: _Optional[_Iterable[str]] = ..., expose_headers: _Optional[_Iterable[str]] = ..., allow_credentials: bool = ..., max_age_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, allow_origins: _Optional[_Iterable[str]] = ..., allow_origin_regexes: _Optional[_Iterable[str]] = ..., allow_methods: _Optional[_Iterable[str]] = ..., allow_headers: _Optional[_Iterable[str]] = ..., expose_headers: _Optional[_Iterable[str]] = ..., allow_credentials: _Optional[bool] = ..., max_age_ms: _Optional[int] = ...) -> None: ...
 
 class IngressCompress(_message.Message):
     __slots__ = ("types",)
@@ -157,7 +157,7 @@ class IngressStickyCookie(_message.Message):
     http_only: bool
     same_site: str
     max_age_ms: int
-    def __init__(self, name: _Optional[str] = ..., secure: bool = ..., http_only: bool = ..., same_site: _Optional[str] = ..., max_age_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., secure: _Optional[bool] = ..., http_only: _Optional[bool] = ..., same_site: _Optional[str] = ..., max_age_ms: _Optional[int] = ...) -> None: ...
 
 class IngressBackendTls(_message.Message):
     __slots__ = ("server_name", "ca", "insecure_skip_verify")
@@ -167,7 +167,7 @@ class IngressBackendTls(_message.Message):
     server_name: str
     ca: str
     insecure_skip_verify: bool
-    def __init__(self, server_name: _Optional[str] = ..., ca: _Optional[str] = ..., insecure_skip_verify: bool = ...) -> None: ...
+    def __init__(self, server_name: _Optional[str] = ..., ca: _Optional[str] = ..., insecure_skip_verify: _Optional[bool] = ...) -> None: ...
 
 class IngressBucket(_message.Message):
     __slots__ = ("name", "mode")
@@ -187,4 +187,4 @@ class IngressMonitors(_message.Message):
     user_agents: _containers.RepeatedScalarFieldContainer[str]
     addresses: _containers.RepeatedScalarFieldContainer[str]
     known: bool
-    def __init__(self, paths: _Optional[_Iterable[str]] = ..., user_agents: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., known: bool = ...) -> None: ...
+    def __init__(self, paths: _Optional[_Iterable[str]] = ..., user_agents: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., known: _Optional[bool] = ...) -> None: ...

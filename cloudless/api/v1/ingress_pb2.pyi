@@ -112,7 +112,7 @@ class IngressSpec(_message.Message):
     devices_from: _containers.RepeatedScalarFieldContainer[str]
     monitors: _ingress_options_pb2.IngressMonitors
     git_webhook: bool
-    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: _Optional[_Union[_ingress_auth_pb2.IngressLogin, _Mapping]] = ..., console: bool = ..., proxy: _Optional[_Union[_ingress_proxy_pb2.IngressProxy, _Mapping]] = ..., devices_from: _Optional[_Iterable[str]] = ..., monitors: _Optional[_Union[_ingress_options_pb2.IngressMonitors, _Mapping]] = ..., git_webhook: bool = ...) -> None: ...
+    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: _Optional[bool] = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ..., share_hosts_with: _Optional[_Iterable[str]] = ..., middlewares: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., sticky_cookie: _Optional[_Union[_ingress_options_pb2.IngressStickyCookie, _Mapping]] = ..., backend_tls: _Optional[_Union[_ingress_options_pb2.IngressBackendTls, _Mapping]] = ..., deny_from: _Optional[_Iterable[str]] = ..., private: _Optional[bool] = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., login: _Optional[_Union[_ingress_auth_pb2.IngressLogin, _Mapping]] = ..., console: _Optional[bool] = ..., proxy: _Optional[_Union[_ingress_proxy_pb2.IngressProxy, _Mapping]] = ..., devices_from: _Optional[_Iterable[str]] = ..., monitors: _Optional[_Union[_ingress_options_pb2.IngressMonitors, _Mapping]] = ..., git_webhook: _Optional[bool] = ...) -> None: ...
 
 class IngressProblem(_message.Message):
     __slots__ = ("reason", "message", "remedy", "host", "warning")
@@ -126,7 +126,7 @@ class IngressProblem(_message.Message):
     remedy: str
     host: str
     warning: bool
-    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., host: _Optional[str] = ..., warning: bool = ...) -> None: ...
+    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., host: _Optional[str] = ..., warning: _Optional[bool] = ...) -> None: ...
 
 class IngressNodeStatus(_message.Message):
     __slots__ = ("node", "serving", "message")
@@ -136,7 +136,7 @@ class IngressNodeStatus(_message.Message):
     node: str
     serving: bool
     message: str
-    def __init__(self, node: _Optional[str] = ..., serving: bool = ..., message: _Optional[str] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., serving: _Optional[bool] = ..., message: _Optional[str] = ...) -> None: ...
 
 class IngressStatus(_message.Message):
     __slots__ = ("addresses", "https_addresses", "ready", "problems", "certificates", "nodes", "audience", "open_to", "effective", "proxy_config")
@@ -160,7 +160,7 @@ class IngressStatus(_message.Message):
     open_to: str
     effective: IngressSpec
     proxy_config: str
-    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[_certificate_pb2.CertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ..., audience: _Optional[str] = ..., open_to: _Optional[str] = ..., effective: _Optional[_Union[IngressSpec, _Mapping]] = ..., proxy_config: _Optional[str] = ...) -> None: ...
+    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: _Optional[bool] = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[_certificate_pb2.CertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ..., audience: _Optional[str] = ..., open_to: _Optional[str] = ..., effective: _Optional[_Union[IngressSpec, _Mapping]] = ..., proxy_config: _Optional[str] = ...) -> None: ...
 
 class Ingress(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "own_names", "exempts_known_monitors")
@@ -180,7 +180,7 @@ class Ingress(_message.Message):
     status: IngressStatus
     own_names: bool
     exempts_known_monitors: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[IngressStatus, _Mapping]] = ..., own_names: bool = ..., exempts_known_monitors: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[IngressStatus, _Mapping]] = ..., own_names: _Optional[bool] = ..., exempts_known_monitors: _Optional[bool] = ...) -> None: ...
 
 class PutIngressRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over", "allow_wider")
@@ -196,7 +196,7 @@ class PutIngressRequest(_message.Message):
     dry_run: bool
     take_over: bool
     allow_wider: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class PutIngressResponse(_message.Message):
     __slots__ = ("ingress", "changed")
@@ -216,7 +216,7 @@ class ApplyIngressesRequest(_message.Message):
     ingresses: _containers.RepeatedCompositeFieldContainer[PutIngressRequest]
     dry_run: bool
     allow_wider: bool
-    def __init__(self, namespace: _Optional[str] = ..., ingresses: _Optional[_Iterable[_Union[PutIngressRequest, _Mapping]]] = ..., dry_run: bool = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., ingresses: _Optional[_Iterable[_Union[PutIngressRequest, _Mapping]]] = ..., dry_run: _Optional[bool] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class ApplyIngressesResponse(_message.Message):
     __slots__ = ("results",)
@@ -274,7 +274,7 @@ class WatchIngressesResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, ingress: _Optional[_Union[Ingress, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, ingress: _Optional[_Union[Ingress, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteIngressRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -337,7 +337,7 @@ class PutIngress(_message.Message):
     spec: IngressSpec
     expected_revision: int
     own_names: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., own_names: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., own_names: _Optional[bool] = ...) -> None: ...
 
 class DeleteIngress(_message.Message):
     __slots__ = ("namespace", "name")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import ingress_pb2 as cloudless_dot_api_dot_v1_dot_ingress__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class IngressServiceStub(object):
+class IngressServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -67,7 +67,7 @@ class IngressServiceStub(object):
                 _registered_method=True)
 
 
-class IngressServiceServicer(object):
+class IngressServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutIngress(self, request, context):
@@ -150,7 +150,7 @@ def add_IngressServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class IngressService(object):
+class IngressService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

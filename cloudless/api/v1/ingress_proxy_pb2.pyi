@@ -13,7 +13,7 @@ class IngressRouter(_message.Message):
     TLS_FIELD_NUMBER: _ClassVar[int]
     entry_points: _containers.RepeatedScalarFieldContainer[str]
     tls: bool
-    def __init__(self, entry_points: _Optional[_Iterable[str]] = ..., tls: bool = ...) -> None: ...
+    def __init__(self, entry_points: _Optional[_Iterable[str]] = ..., tls: _Optional[bool] = ...) -> None: ...
 
 class LabelledService(_message.Message):
     __slots__ = ("name", "labels", "incomplete")
@@ -30,7 +30,7 @@ class LabelledService(_message.Message):
     name: str
     labels: _containers.ScalarMap[str, str]
     incomplete: bool
-    def __init__(self, name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., incomplete: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., incomplete: _Optional[bool] = ...) -> None: ...
 
 class IngressProxy(_message.Message):
     __slots__ = ("program", "config", "required", "routers", "services", "networks")
@@ -46,4 +46,4 @@ class IngressProxy(_message.Message):
     routers: _containers.RepeatedCompositeFieldContainer[IngressRouter]
     services: _containers.RepeatedCompositeFieldContainer[LabelledService]
     networks: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, program: _Optional[str] = ..., config: _Optional[str] = ..., required: bool = ..., routers: _Optional[_Iterable[_Union[IngressRouter, _Mapping]]] = ..., services: _Optional[_Iterable[_Union[LabelledService, _Mapping]]] = ..., networks: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, program: _Optional[str] = ..., config: _Optional[str] = ..., required: _Optional[bool] = ..., routers: _Optional[_Iterable[_Union[IngressRouter, _Mapping]]] = ..., services: _Optional[_Iterable[_Union[LabelledService, _Mapping]]] = ..., networks: _Optional[_Iterable[str]] = ...) -> None: ...

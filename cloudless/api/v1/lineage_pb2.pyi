@@ -51,7 +51,7 @@ class Dataset(_message.Message):
     last_failure: DatasetWrite
     freshness_ms: int
     stale: bool
-    def __init__(self, name: _Optional[str] = ..., writers: _Optional[_Iterable[_Union[DatasetStep, _Mapping]]] = ..., readers: _Optional[_Iterable[_Union[DatasetStep, _Mapping]]] = ..., last_write: _Optional[_Union[DatasetWrite, _Mapping]] = ..., last_failure: _Optional[_Union[DatasetWrite, _Mapping]] = ..., freshness_ms: _Optional[int] = ..., stale: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., writers: _Optional[_Iterable[_Union[DatasetStep, _Mapping]]] = ..., readers: _Optional[_Iterable[_Union[DatasetStep, _Mapping]]] = ..., last_write: _Optional[_Union[DatasetWrite, _Mapping]] = ..., last_failure: _Optional[_Union[DatasetWrite, _Mapping]] = ..., freshness_ms: _Optional[int] = ..., stale: _Optional[bool] = ...) -> None: ...
 
 class LineageEdge(_message.Message):
     __slots__ = ("source", "target", "step", "depth")
@@ -75,7 +75,7 @@ class ListDatasetsRequest(_message.Message):
     all_namespaces: bool
     page_size: int
     page_token: str
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class ListDatasetsResponse(_message.Message):
     __slots__ = ("datasets", "next_page_token", "now_ms")
@@ -97,7 +97,7 @@ class GetLineageRequest(_message.Message):
     all_namespaces: bool
     dataset: str
     depth: int
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., dataset: _Optional[str] = ..., depth: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., dataset: _Optional[str] = ..., depth: _Optional[int] = ...) -> None: ...
 
 class GetLineageResponse(_message.Message):
     __slots__ = ("dataset", "upstream", "downstream", "related", "truncated", "now_ms")
@@ -113,4 +113,4 @@ class GetLineageResponse(_message.Message):
     related: _containers.RepeatedCompositeFieldContainer[Dataset]
     truncated: bool
     now_ms: int
-    def __init__(self, dataset: _Optional[_Union[Dataset, _Mapping]] = ..., upstream: _Optional[_Iterable[_Union[LineageEdge, _Mapping]]] = ..., downstream: _Optional[_Iterable[_Union[LineageEdge, _Mapping]]] = ..., related: _Optional[_Iterable[_Union[Dataset, _Mapping]]] = ..., truncated: bool = ..., now_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, dataset: _Optional[_Union[Dataset, _Mapping]] = ..., upstream: _Optional[_Iterable[_Union[LineageEdge, _Mapping]]] = ..., downstream: _Optional[_Iterable[_Union[LineageEdge, _Mapping]]] = ..., related: _Optional[_Iterable[_Union[Dataset, _Mapping]]] = ..., truncated: _Optional[bool] = ..., now_ms: _Optional[int] = ...) -> None: ...

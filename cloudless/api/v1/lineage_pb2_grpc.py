@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import lineage_pb2 as cloudless_dot_api_dot_v1_dot_lineage__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class LineageServiceStub(object):
+class LineageServiceStub:
     """A dataset's name means the same in every namespace. Answers include only the workflows that the caller may view.
     """
 
@@ -48,7 +48,7 @@ class LineageServiceStub(object):
                 _registered_method=True)
 
 
-class LineageServiceServicer(object):
+class LineageServiceServicer:
     """A dataset's name means the same in every namespace. Answers include only the workflows that the caller may view.
     """
 
@@ -86,7 +86,7 @@ def add_LineageServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class LineageService(object):
+class LineageService:
     """A dataset's name means the same in every namespace. Answers include only the workflows that the caller may view.
     """
 

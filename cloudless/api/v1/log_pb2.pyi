@@ -492,7 +492,7 @@ class UpdateNode(_message.Message):
     remove_labels: _containers.RepeatedScalarFieldContainer[str]
     set_taints: _containers.RepeatedCompositeFieldContainer[_types_pb2.Taint]
     remove_taints: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, node_id: _Optional[str] = ..., cordoned: bool = ..., draining: bool = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., set_taints: _Optional[_Iterable[_Union[_types_pb2.Taint, _Mapping]]] = ..., remove_taints: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., cordoned: _Optional[bool] = ..., draining: _Optional[bool] = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., set_taints: _Optional[_Iterable[_Union[_types_pb2.Taint, _Mapping]]] = ..., remove_taints: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RemoveNode(_message.Message):
     __slots__ = ("node_id", "force", "abandon_volumes")
@@ -502,7 +502,7 @@ class RemoveNode(_message.Message):
     node_id: str
     force: bool
     abandon_volumes: bool
-    def __init__(self, node_id: _Optional[str] = ..., force: bool = ..., abandon_volumes: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., force: _Optional[bool] = ..., abandon_volumes: _Optional[bool] = ...) -> None: ...
 
 class ReportNode(_message.Message):
     __slots__ = ("node_id", "state", "reason", "device", "clock_skew_ms", "reliability", "presence")
@@ -540,7 +540,7 @@ class ReportNetwork(_message.Message):
     relays: bool
     subnet_refused: str
     host_networks: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, node_id: _Optional[str] = ..., replicas: _Optional[str] = ..., subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., relays: bool = ..., subnet_refused: _Optional[str] = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., replicas: _Optional[str] = ..., subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., relays: _Optional[bool] = ..., subnet_refused: _Optional[str] = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PutWorkload(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "admission", "image_digests")
@@ -623,7 +623,7 @@ class StartWorkloads(_message.Message):
     restart: bool
     grace_ms: int
     containers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: bool = ..., restart: bool = ..., grace_ms: _Optional[int] = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., rerun: _Optional[bool] = ..., restart: _Optional[bool] = ..., grace_ms: _Optional[int] = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AmendGeneration(_message.Message):
     __slots__ = ("namespace", "name", "expected_revision", "generation", "spec", "stops", "message", "warning")
@@ -643,7 +643,7 @@ class AmendGeneration(_message.Message):
     stops: _containers.RepeatedScalarFieldContainer[str]
     message: str
     warning: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., expected_revision: _Optional[int] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stops: _Optional[_Iterable[str]] = ..., message: _Optional[str] = ..., warning: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., expected_revision: _Optional[int] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stops: _Optional[_Iterable[str]] = ..., message: _Optional[str] = ..., warning: _Optional[bool] = ...) -> None: ...
 
 class PlannedReplica(_message.Message):
     __slots__ = ("replica_id", "generation", "placement", "attempt", "run", "shares_host_ports", "replaces", "ordinal")
@@ -663,7 +663,7 @@ class PlannedReplica(_message.Message):
     shares_host_ports: bool
     replaces: str
     ordinal: int
-    def __init__(self, replica_id: _Optional[str] = ..., generation: _Optional[int] = ..., placement: _Optional[_Union[_types_pb2.PlacementDecision, _Mapping]] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., shares_host_ports: bool = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., generation: _Optional[int] = ..., placement: _Optional[_Union[_types_pb2.PlacementDecision, _Mapping]] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., shares_host_ports: _Optional[bool] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ...) -> None: ...
 
 class PlannedStop(_message.Message):
     __slots__ = ("replica_id", "reason")
@@ -701,7 +701,7 @@ class ApplyPlan(_message.Message):
     roll_back: bool
     expired: bool
     policies_revision: int
-    def __init__(self, namespace: _Optional[str] = ..., workload: _Optional[str] = ..., planned_at_index: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[PlannedReplica, _Mapping]]] = ..., stops: _Optional[_Iterable[_Union[PlannedStop, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ..., rollout: _Optional[_Union[_types_pb2.RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[_types_pb2.JobRun, _Mapping]]] = ..., scheduled_until_ms: _Optional[int] = ..., preemptions: _Optional[_Iterable[_Union[PlannedStop, _Mapping]]] = ..., roll_back: bool = ..., expired: bool = ..., policies_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., workload: _Optional[str] = ..., planned_at_index: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[PlannedReplica, _Mapping]]] = ..., stops: _Optional[_Iterable[_Union[PlannedStop, _Mapping]]] = ..., lost: _Optional[_Iterable[str]] = ..., rollout: _Optional[_Union[_types_pb2.RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[_types_pb2.JobRun, _Mapping]]] = ..., scheduled_until_ms: _Optional[int] = ..., preemptions: _Optional[_Iterable[_Union[PlannedStop, _Mapping]]] = ..., roll_back: _Optional[bool] = ..., expired: _Optional[bool] = ..., policies_revision: _Optional[int] = ...) -> None: ...
 
 class ControlRollout(_message.Message):
     __slots__ = ("namespace", "name", "action", "to_generation", "admission")
@@ -893,7 +893,7 @@ class ReportedReplica(_message.Message):
     replica_id: str
     status: _types_pb2.ReplicaStatus
     gone: bool
-    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., gone: bool = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., gone: _Optional[bool] = ...) -> None: ...
 
 class ReportReplicas(_message.Message):
     __slots__ = ("node_id", "replicas")
@@ -992,7 +992,7 @@ class ApplyResult(_message.Message):
     changed: str
     reason: str
     remedy: str
-    def __init__(self, accepted: bool = ..., code: _Optional[str] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., changed: _Optional[str] = ..., reason: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ..., code: _Optional[str] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., changed: _Optional[str] = ..., reason: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class RememberedResult(_message.Message):
     __slots__ = ("request_id", "index", "result")
@@ -1042,7 +1042,7 @@ class WorkloadRecord(_message.Message):
     preparation: _types_pb2.Preparation
     stopped_containers: _containers.RepeatedCompositeFieldContainer[_types_pb2.StoppedContainer]
     regains_spread: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., history: _Optional[_Iterable[_Union[_types_pb2.WorkloadRevision, _Mapping]]] = ..., rollout: _Optional[_Union[_types_pb2.RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[_types_pb2.JobRun, _Mapping]]] = ..., scheduled_until_ms: _Optional[int] = ..., last_run: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., stop_grace_ms: _Optional[int] = ..., sleep: _Optional[_Union[_sleep_pb2.WorkloadSleep, _Mapping]] = ..., preparation: _Optional[_Union[_types_pb2.Preparation, _Mapping]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ..., regains_spread: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: _Optional[bool] = ..., history: _Optional[_Iterable[_Union[_types_pb2.WorkloadRevision, _Mapping]]] = ..., rollout: _Optional[_Union[_types_pb2.RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[_types_pb2.JobRun, _Mapping]]] = ..., scheduled_until_ms: _Optional[int] = ..., last_run: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., stop_grace_ms: _Optional[int] = ..., sleep: _Optional[_Union[_sleep_pb2.WorkloadSleep, _Mapping]] = ..., preparation: _Optional[_Union[_types_pb2.Preparation, _Mapping]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ..., regains_spread: _Optional[bool] = ...) -> None: ...
 
 class RecordPlatforms(_message.Message):
     __slots__ = ("namespace", "name", "generation", "missing", "stops")

@@ -54,7 +54,7 @@ class PollDeviceLoginResponse(_message.Message):
     SLOW_DOWN_FIELD_NUMBER: _ClassVar[int]
     result: LoginResult
     slow_down: bool
-    def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ..., slow_down: bool = ...) -> None: ...
+    def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ..., slow_down: _Optional[bool] = ...) -> None: ...
 
 class StartBrowserLoginRequest(_message.Message):
     __slots__ = ("redirect_uri",)

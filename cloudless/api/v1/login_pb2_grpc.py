@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import login_pb2 as cloudless_dot_api_dot_v1_dot_login__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class LoginServiceStub(object):
+class LoginServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -77,7 +77,7 @@ class LoginServiceStub(object):
                 _registered_method=True)
 
 
-class LoginServiceServicer(object):
+class LoginServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def StartDeviceLogin(self, request, context):
@@ -187,7 +187,7 @@ def add_LoginServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class LoginService(object):
+class LoginService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

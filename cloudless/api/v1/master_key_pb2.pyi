@@ -52,7 +52,7 @@ class MasterKeys(_message.Message):
     purge_index: int
     purged: _containers.RepeatedCompositeFieldContainer[CoordinatorReport]
     delete_backups: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., external: _Optional[_Iterable[_Union[ExternalKey, _Mapping]]] = ..., rotating: bool = ..., migrating: bool = ..., rotated_at_ms: _Optional[int] = ..., candidate: _Optional[_Union[ExternalKey, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ..., purge_index: _Optional[int] = ..., purged: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ..., delete_backups: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., external: _Optional[_Iterable[_Union[ExternalKey, _Mapping]]] = ..., rotating: _Optional[bool] = ..., migrating: _Optional[bool] = ..., rotated_at_ms: _Optional[int] = ..., candidate: _Optional[_Union[ExternalKey, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ..., purge_index: _Optional[int] = ..., purged: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ..., delete_backups: _Optional[bool] = ...) -> None: ...
 
 class OfferExternalKey(_message.Message):
     __slots__ = ("key",)
@@ -76,7 +76,7 @@ class BeginRotation(_message.Message):
     DELETE_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     check: bytes
     delete_backups: bool
-    def __init__(self, check: _Optional[bytes] = ..., delete_backups: bool = ...) -> None: ...
+    def __init__(self, check: _Optional[bytes] = ..., delete_backups: _Optional[bool] = ...) -> None: ...
 
 class ResealedVersion(_message.Message):
     __slots__ = ("namespace", "name", "nonce", "data_key", "data")

@@ -127,7 +127,7 @@ class ObserveResponse(_message.Message):
     nodes: _containers.RepeatedCompositeFieldContainer[NodeObservation]
     departures: _containers.RepeatedCompositeFieldContainer[NodeDeparture]
     partial: bool
-    def __init__(self, nodes: _Optional[_Iterable[_Union[NodeObservation, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[NodeDeparture, _Mapping]]] = ..., partial: bool = ...) -> None: ...
+    def __init__(self, nodes: _Optional[_Iterable[_Union[NodeObservation, _Mapping]]] = ..., departures: _Optional[_Iterable[_Union[NodeDeparture, _Mapping]]] = ..., partial: _Optional[bool] = ...) -> None: ...
 
 class NodeDeparture(_message.Message):
     __slots__ = ("node_id", "left")
@@ -159,4 +159,4 @@ class RelayChannelResponse(_message.Message):
     FRAME_FIELD_NUMBER: _ClassVar[int]
     opened: bool
     frame: _session_pb2.ChannelRequest
-    def __init__(self, opened: bool = ..., frame: _Optional[_Union[_session_pb2.ChannelRequest, _Mapping]] = ...) -> None: ...
+    def __init__(self, opened: _Optional[bool] = ..., frame: _Optional[_Union[_session_pb2.ChannelRequest, _Mapping]] = ...) -> None: ...

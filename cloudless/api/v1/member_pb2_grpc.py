@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import member_pb2 as cloudless_dot_api_dot_v1_dot_member__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class MemberServiceStub(object):
+class MemberServiceStub:
     """Callers must be current coordinators of the fabric.
     """
 
@@ -68,7 +68,7 @@ class MemberServiceStub(object):
                 _registered_method=True)
 
 
-class MemberServiceServicer(object):
+class MemberServiceServicer:
     """Callers must be current coordinators of the fabric.
     """
 
@@ -156,7 +156,7 @@ def add_MemberServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class MemberService(object):
+class MemberService:
     """Callers must be current coordinators of the fabric.
     """
 

@@ -52,7 +52,7 @@ class PutNetworkPolicyRequest(_message.Message):
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.NetworkPolicySpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.NetworkPolicySpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutNetworkPolicyResponse(_message.Message):
     __slots__ = ("networkpolicy", "changed")
@@ -112,7 +112,7 @@ class WatchNetworkPoliciesResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, networkpolicy: _Optional[_Union[NetworkPolicy, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, networkpolicy: _Optional[_Union[NetworkPolicy, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteNetworkPolicyRequest(_message.Message):
     __slots__ = ("namespace", "name")

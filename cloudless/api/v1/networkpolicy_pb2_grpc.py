@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import networkpolicy_pb2 as cloudless_dot_api_dot_v1_dot_networkpolicy__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class NetworkPolicyServiceStub(object):
+class NetworkPolicyServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -62,7 +62,7 @@ class NetworkPolicyServiceStub(object):
                 _registered_method=True)
 
 
-class NetworkPolicyServiceServicer(object):
+class NetworkPolicyServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutNetworkPolicy(self, request, context):
@@ -133,7 +133,7 @@ def add_NetworkPolicyServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class NetworkPolicyService(object):
+class NetworkPolicyService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

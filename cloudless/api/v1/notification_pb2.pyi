@@ -21,7 +21,7 @@ class NotificationChannelSpec(_message.Message):
     fabric: bool
     workflow_namespaces: _containers.RepeatedScalarFieldContainer[str]
     heartbeat_interval_ms: int
-    def __init__(self, severity: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., fabric: bool = ..., workflow_namespaces: _Optional[_Iterable[str]] = ..., heartbeat_interval_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, severity: _Optional[str] = ..., namespaces: _Optional[_Iterable[str]] = ..., fabric: _Optional[bool] = ..., workflow_namespaces: _Optional[_Iterable[str]] = ..., heartbeat_interval_ms: _Optional[int] = ...) -> None: ...
 
 class NotificationChannel(_message.Message):
     __slots__ = ("metadata", "spec", "service", "address", "heartbeat_failure", "revision", "created_at_ms", "updated_at_ms")

@@ -79,7 +79,7 @@ class VersionKey(_message.Message):
     key: bytes
     rank: int
     visible: bool
-    def __init__(self, key: _Optional[bytes] = ..., rank: _Optional[int] = ..., visible: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., rank: _Optional[int] = ..., visible: _Optional[bool] = ...) -> None: ...
 
 class StoredUpload(_message.Message):
     __slots__ = ("key", "data", "created_ms", "attributes")
@@ -245,7 +245,7 @@ class PurgeBucketRows(_message.Message):
     bucket_uid: int
     limit: int
     last: bool
-    def __init__(self, bucket_uid: _Optional[int] = ..., limit: _Optional[int] = ..., last: bool = ...) -> None: ...
+    def __init__(self, bucket_uid: _Optional[int] = ..., limit: _Optional[int] = ..., last: _Optional[bool] = ...) -> None: ...
 
 class SetExpiryTime(_message.Message):
     __slots__ = ("time_ms",)

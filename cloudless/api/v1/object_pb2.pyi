@@ -55,7 +55,7 @@ class Checksum(_message.Message):
     algorithm: str
     value: str
     composite: bool
-    def __init__(self, algorithm: _Optional[str] = ..., value: _Optional[str] = ..., composite: bool = ...) -> None: ...
+    def __init__(self, algorithm: _Optional[str] = ..., value: _Optional[str] = ..., composite: _Optional[bool] = ...) -> None: ...
 
 class ObjectAttributes(_message.Message):
     __slots__ = ("headers", "tags", "checksum", "public_read")
@@ -74,7 +74,7 @@ class ObjectAttributes(_message.Message):
     tags: _containers.RepeatedCompositeFieldContainer[_bucket_pb2.BucketTag]
     checksum: Checksum
     public_read: bool
-    def __init__(self, headers: _Optional[_Mapping[str, str]] = ..., tags: _Optional[_Iterable[_Union[_bucket_pb2.BucketTag, _Mapping]]] = ..., checksum: _Optional[_Union[Checksum, _Mapping]] = ..., public_read: bool = ...) -> None: ...
+    def __init__(self, headers: _Optional[_Mapping[str, str]] = ..., tags: _Optional[_Iterable[_Union[_bucket_pb2.BucketTag, _Mapping]]] = ..., checksum: _Optional[_Union[Checksum, _Mapping]] = ..., public_read: _Optional[bool] = ...) -> None: ...
 
 class ObjectRecord(_message.Message):
     __slots__ = ("key", "version_id", "latest", "delete_marker", "size", "etag", "modified_at_ms", "attributes", "part_count", "data_id")
@@ -98,7 +98,7 @@ class ObjectRecord(_message.Message):
     attributes: ObjectAttributes
     part_count: int
     data_id: bytes
-    def __init__(self, key: _Optional[str] = ..., version_id: _Optional[str] = ..., latest: bool = ..., delete_marker: bool = ..., size: _Optional[int] = ..., etag: _Optional[str] = ..., modified_at_ms: _Optional[int] = ..., attributes: _Optional[_Union[ObjectAttributes, _Mapping]] = ..., part_count: _Optional[int] = ..., data_id: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, key: _Optional[str] = ..., version_id: _Optional[str] = ..., latest: _Optional[bool] = ..., delete_marker: _Optional[bool] = ..., size: _Optional[int] = ..., etag: _Optional[str] = ..., modified_at_ms: _Optional[int] = ..., attributes: _Optional[_Union[ObjectAttributes, _Mapping]] = ..., part_count: _Optional[int] = ..., data_id: _Optional[bytes] = ...) -> None: ...
 
 class PartRecord(_message.Message):
     __slots__ = ("number", "size", "etag", "checksum", "modified_at_ms", "offset")
@@ -140,7 +140,7 @@ class GetObjectRequest(_message.Message):
     start: int
     stop: int
     with_parts: bool
-    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., key: _Optional[str] = ..., version_id: _Optional[str] = ..., with_extents: bool = ..., start: _Optional[int] = ..., stop: _Optional[int] = ..., with_parts: bool = ...) -> None: ...
+    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., key: _Optional[str] = ..., version_id: _Optional[str] = ..., with_extents: _Optional[bool] = ..., start: _Optional[int] = ..., stop: _Optional[int] = ..., with_parts: _Optional[bool] = ...) -> None: ...
 
 class GetObjectResponse(_message.Message):
     __slots__ = ("object", "extents", "parts")
@@ -204,7 +204,7 @@ class TagObjectRequest(_message.Message):
     version_id: str
     tags: _containers.RepeatedCompositeFieldContainer[_bucket_pb2.BucketTag]
     public_read: bool
-    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., key: _Optional[str] = ..., version_id: _Optional[str] = ..., tags: _Optional[_Iterable[_Union[_bucket_pb2.BucketTag, _Mapping]]] = ..., public_read: bool = ...) -> None: ...
+    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., key: _Optional[str] = ..., version_id: _Optional[str] = ..., tags: _Optional[_Iterable[_Union[_bucket_pb2.BucketTag, _Mapping]]] = ..., public_read: _Optional[bool] = ...) -> None: ...
 
 class TagObjectResponse(_message.Message):
     __slots__ = ("version_id",)
@@ -234,7 +234,7 @@ class DeletionResult(_message.Message):
     error: str
     delete_marker: bool
     version_id: str
-    def __init__(self, error: _Optional[str] = ..., delete_marker: bool = ..., version_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, error: _Optional[str] = ..., delete_marker: _Optional[bool] = ..., version_id: _Optional[str] = ...) -> None: ...
 
 class DeleteObjectsRequest(_message.Message):
     __slots__ = ("access", "objects")
@@ -268,7 +268,7 @@ class ListObjectsRequest(_message.Message):
     versions: bool
     after_version_id: str
     with_attributes: bool
-    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., prefix: _Optional[str] = ..., delimiter: _Optional[str] = ..., after_key: _Optional[str] = ..., limit: _Optional[int] = ..., versions: bool = ..., after_version_id: _Optional[str] = ..., with_attributes: bool = ...) -> None: ...
+    def __init__(self, access: _Optional[_Union[_s3_gateway_pb2.BucketAccess, _Mapping]] = ..., prefix: _Optional[str] = ..., delimiter: _Optional[str] = ..., after_key: _Optional[str] = ..., limit: _Optional[int] = ..., versions: _Optional[bool] = ..., after_version_id: _Optional[str] = ..., with_attributes: _Optional[bool] = ...) -> None: ...
 
 class ListObjectsResponse(_message.Message):
     __slots__ = ("objects", "prefixes", "truncated", "next_key", "next_version_id")
@@ -282,7 +282,7 @@ class ListObjectsResponse(_message.Message):
     truncated: bool
     next_key: str
     next_version_id: str
-    def __init__(self, objects: _Optional[_Iterable[_Union[ObjectRecord, _Mapping]]] = ..., prefixes: _Optional[_Iterable[str]] = ..., truncated: bool = ..., next_key: _Optional[str] = ..., next_version_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, objects: _Optional[_Iterable[_Union[ObjectRecord, _Mapping]]] = ..., prefixes: _Optional[_Iterable[str]] = ..., truncated: _Optional[bool] = ..., next_key: _Optional[str] = ..., next_version_id: _Optional[str] = ...) -> None: ...
 
 class UploadRecord(_message.Message):
     __slots__ = ("key", "upload_id", "created_at_ms", "attributes")
@@ -358,7 +358,7 @@ class ListPartsResponse(_message.Message):
     upload: UploadRecord
     parts: _containers.RepeatedCompositeFieldContainer[PartRecord]
     truncated: bool
-    def __init__(self, upload: _Optional[_Union[UploadRecord, _Mapping]] = ..., parts: _Optional[_Iterable[_Union[PartRecord, _Mapping]]] = ..., truncated: bool = ...) -> None: ...
+    def __init__(self, upload: _Optional[_Union[UploadRecord, _Mapping]] = ..., parts: _Optional[_Iterable[_Union[PartRecord, _Mapping]]] = ..., truncated: _Optional[bool] = ...) -> None: ...
 
 class ListUploadsRequest(_message.Message):
     __slots__ = ("access", "prefix", "delimiter", "after_key", "after_upload_id", "limit")
@@ -388,7 +388,7 @@ class ListUploadsResponse(_message.Message):
     truncated: bool
     next_key: str
     next_upload_id: str
-    def __init__(self, uploads: _Optional[_Iterable[_Union[UploadRecord, _Mapping]]] = ..., prefixes: _Optional[_Iterable[str]] = ..., truncated: bool = ..., next_key: _Optional[str] = ..., next_upload_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, uploads: _Optional[_Iterable[_Union[UploadRecord, _Mapping]]] = ..., prefixes: _Optional[_Iterable[str]] = ..., truncated: _Optional[bool] = ..., next_key: _Optional[str] = ..., next_upload_id: _Optional[str] = ...) -> None: ...
 
 class CompleteUploadRequest(_message.Message):
     __slots__ = ("access", "key", "upload_id", "parts", "checksum", "condition")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import object_pb2 as cloudless_dot_api_dot_v1_dot_object__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class ObjectServiceStub(object):
+class ObjectServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -97,7 +97,7 @@ class ObjectServiceStub(object):
                 _registered_method=True)
 
 
-class ObjectServiceServicer(object):
+class ObjectServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetObject(self, request, context):
@@ -255,7 +255,7 @@ def add_ObjectServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ObjectService(object):
+class ObjectService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -21,7 +21,7 @@ class OffsiteTarget(_message.Message):
     keep_days: int
     since_ms: int
     covers_all: bool
-    def __init__(self, destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., schedule: _Optional[str] = ..., keep_days: _Optional[int] = ..., since_ms: _Optional[int] = ..., covers_all: bool = ...) -> None: ...
+    def __init__(self, destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., schedule: _Optional[str] = ..., keep_days: _Optional[int] = ..., since_ms: _Optional[int] = ..., covers_all: _Optional[bool] = ...) -> None: ...
 
 class SavedCopy(_message.Message):
     __slots__ = ("kind", "name", "digest", "saved_at_ms", "failure")
@@ -72,7 +72,7 @@ class PutOffsiteTargetRequest(_message.Message):
     credentials: _containers.ScalarMap[str, bytes]
     keep_credentials: bool
     cover_all: bool
-    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., credentials: _Optional[_Mapping[str, bytes]] = ..., keep_credentials: bool = ..., cover_all: bool = ...) -> None: ...
+    def __init__(self, target: _Optional[_Union[OffsiteTarget, _Mapping]] = ..., credentials: _Optional[_Mapping[str, bytes]] = ..., keep_credentials: _Optional[bool] = ..., cover_all: _Optional[bool] = ...) -> None: ...
 
 class PutOffsiteTargetResponse(_message.Message):
     __slots__ = ("warnings", "changed_credentials")
@@ -102,7 +102,7 @@ class GetOffsiteStatusRequest(_message.Message):
     __slots__ = ("omit_coverage",)
     OMIT_COVERAGE_FIELD_NUMBER: _ClassVar[int]
     omit_coverage: bool
-    def __init__(self, omit_coverage: bool = ...) -> None: ...
+    def __init__(self, omit_coverage: _Optional[bool] = ...) -> None: ...
 
 class GetOffsiteStatusResponse(_message.Message):
     __slots__ = ("target", "apps", "covered_apps", "covered_volumes", "pending", "uncovered", "covered_buckets", "images", "copies", "suspended", "restored_from_ms", "lost_nodes")
@@ -144,7 +144,7 @@ class OffsiteGap(_message.Message):
     name: str
     cause: str
     failed: bool
-    def __init__(self, kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., cause: _Optional[str] = ..., failed: bool = ...) -> None: ...
+    def __init__(self, kind: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., cause: _Optional[str] = ..., failed: _Optional[bool] = ...) -> None: ...
 
 class SetOffsiteTarget(_message.Message):
     __slots__ = ("target", "credentials", "earlier_passwords")

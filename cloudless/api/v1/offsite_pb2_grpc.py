@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import offsite_pb2 as cloudless_dot_api_dot_v1_dot_offsite__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class OffsiteServiceStub(object):
+class OffsiteServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -57,7 +57,7 @@ class OffsiteServiceStub(object):
                 _registered_method=True)
 
 
-class OffsiteServiceServicer(object):
+class OffsiteServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutOffsiteTarget(self, request, context):
@@ -118,7 +118,7 @@ def add_OffsiteServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class OffsiteService(object):
+class OffsiteService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -48,7 +48,7 @@ class Person(_message.Message):
     sites: _containers.RepeatedCompositeFieldContainer[PersonSite]
     has_second_factor: bool
     recovery_codes_left: int
-    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ..., actor: _Optional[str] = ..., status: _Optional[str] = ..., has_password: bool = ..., invited_by: _Optional[str] = ..., invitation_expires_at_ms: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[PersonCertificate, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[_access_pb2.AccessDevice, _Mapping]]] = ..., sites: _Optional[_Iterable[_Union[PersonSite, _Mapping]]] = ..., has_second_factor: bool = ..., recovery_codes_left: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: _Optional[bool] = ..., revision: _Optional[int] = ..., actor: _Optional[str] = ..., status: _Optional[str] = ..., has_password: _Optional[bool] = ..., invited_by: _Optional[str] = ..., invitation_expires_at_ms: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_auth_pb2.ApiToken, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[PersonCertificate, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[_access_pb2.AccessDevice, _Mapping]]] = ..., sites: _Optional[_Iterable[_Union[PersonSite, _Mapping]]] = ..., has_second_factor: _Optional[bool] = ..., recovery_codes_left: _Optional[int] = ...) -> None: ...
 
 class PersonCertificate(_message.Message):
     __slots__ = ("public_key_sha256", "expires_at_ms")
@@ -82,7 +82,7 @@ class ListPeopleResponse(_message.Message):
     people: _containers.RepeatedCompositeFieldContainer[Person]
     console_url: str
     second_factor_required: bool
-    def __init__(self, people: _Optional[_Iterable[_Union[Person, _Mapping]]] = ..., console_url: _Optional[str] = ..., second_factor_required: bool = ...) -> None: ...
+    def __init__(self, people: _Optional[_Iterable[_Union[Person, _Mapping]]] = ..., console_url: _Optional[str] = ..., second_factor_required: _Optional[bool] = ...) -> None: ...
 
 class GetProfileRequest(_message.Message):
     __slots__ = ()
@@ -106,7 +106,7 @@ class InvitePersonRequest(_message.Message):
     bindings: _containers.RepeatedCompositeFieldContainer[_types_pb2.RoleBinding]
     ttl_ms: int
     reset: bool
-    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., ttl_ms: _Optional[int] = ..., reset: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., ttl_ms: _Optional[int] = ..., reset: _Optional[bool] = ...) -> None: ...
 
 class InvitePersonResponse(_message.Message):
     __slots__ = ("person", "link", "invitation", "expires_at_ms", "name_reused")
@@ -120,7 +120,7 @@ class InvitePersonResponse(_message.Message):
     invitation: str
     expires_at_ms: int
     name_reused: bool
-    def __init__(self, person: _Optional[_Union[Person, _Mapping]] = ..., link: _Optional[str] = ..., invitation: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., name_reused: bool = ...) -> None: ...
+    def __init__(self, person: _Optional[_Union[Person, _Mapping]] = ..., link: _Optional[str] = ..., invitation: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., name_reused: _Optional[bool] = ...) -> None: ...
 
 class SetPasswordRequest(_message.Message):
     __slots__ = ("password", "current_password", "code")
@@ -196,7 +196,7 @@ class RequireSecondFactorRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     required: bool
     dry_run: bool
-    def __init__(self, required: bool = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, required: _Optional[bool] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class RequireSecondFactorResponse(_message.Message):
     __slots__ = ("users_without", "ended_sessions")
@@ -212,7 +212,7 @@ class RemovePersonRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     name: str
     dry_run: bool
-    def __init__(self, name: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class RemovePersonResponse(_message.Message):
     __slots__ = ("actor", "ended", "remaining")
@@ -254,7 +254,7 @@ class Credential(_message.Message):
     used_at_ms: int
     made_with: str
     current: bool
-    def __init__(self, id: _Optional[str] = ..., kind: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., made_with: _Optional[str] = ..., current: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., kind: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., made_with: _Optional[str] = ..., current: _Optional[bool] = ...) -> None: ...
 
 class ListCredentialsRequest(_message.Message):
     __slots__ = ("name", "all_users")
@@ -262,7 +262,7 @@ class ListCredentialsRequest(_message.Message):
     ALL_USERS_FIELD_NUMBER: _ClassVar[int]
     name: str
     all_users: bool
-    def __init__(self, name: _Optional[str] = ..., all_users: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., all_users: _Optional[bool] = ...) -> None: ...
 
 class ListCredentialsResponse(_message.Message):
     __slots__ = ("credentials",)
@@ -284,7 +284,7 @@ class RevokeCredentialRequest(_message.Message):
     keep: _containers.RepeatedScalarFieldContainer[str]
     since_ms: int
     dry_run: bool
-    def __init__(self, ids: _Optional[_Iterable[str]] = ..., others: bool = ..., name: _Optional[str] = ..., keep: _Optional[_Iterable[str]] = ..., since_ms: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, ids: _Optional[_Iterable[str]] = ..., others: _Optional[bool] = ..., name: _Optional[str] = ..., keep: _Optional[_Iterable[str]] = ..., since_ms: _Optional[int] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class RevokeCredentialResponse(_message.Message):
     __slots__ = ("ended", "remaining")
@@ -354,7 +354,7 @@ class InviteUser(_message.Message):
     ttl_ms: int
     reset: bool
     reused_at_ms: int
-    def __init__(self, user: _Optional[_Union[_types_pb2.User, _Mapping]] = ..., invitation: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., reset: bool = ..., reused_at_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, user: _Optional[_Union[_types_pb2.User, _Mapping]] = ..., invitation: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., reset: _Optional[bool] = ..., reused_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutPassword(_message.Message):
     __slots__ = ("actor", "password_hash", "invitation_id", "session_id", "made_with")
@@ -436,4 +436,4 @@ class SetSecondFactorRequirement(_message.Message):
     __slots__ = ("required",)
     REQUIRED_FIELD_NUMBER: _ClassVar[int]
     required: bool
-    def __init__(self, required: bool = ...) -> None: ...
+    def __init__(self, required: _Optional[bool] = ...) -> None: ...

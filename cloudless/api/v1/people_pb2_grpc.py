@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import people_pb2 as cloudless_dot_api_dot_v1_dot_people__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class PeopleServiceStub(object):
+class PeopleServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -107,7 +107,7 @@ class PeopleServiceStub(object):
                 _registered_method=True)
 
 
-class PeopleServiceServicer(object):
+class PeopleServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListPeople(self, request, context):
@@ -289,7 +289,7 @@ def add_PeopleServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class PeopleService(object):
+class PeopleService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -31,7 +31,7 @@ class PutPolicyRequest(_message.Message):
     spec: PolicySpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[PolicySpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[PolicySpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class PutPolicyResponse(_message.Message):
     __slots__ = ("policy", "changed")
@@ -67,7 +67,7 @@ class ListPoliciesRequest(_message.Message):
     label_selector: str
     page_size: int
     page_token: str
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., label_selector: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., label_selector: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class ListPoliciesResponse(_message.Message):
     __slots__ = ("policies", "next_page_token", "revision")
@@ -119,7 +119,7 @@ class TestPoliciesRequest(_message.Message):
     policies: _containers.RepeatedCompositeFieldContainer[PolicyTestPolicy]
     only_given: bool
     actor: str
-    def __init__(self, workloads: _Optional[_Iterable[_Union[PolicyTestWorkload, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[PolicyTestPolicy, _Mapping]]] = ..., only_given: bool = ..., actor: _Optional[str] = ...) -> None: ...
+    def __init__(self, workloads: _Optional[_Iterable[_Union[PolicyTestWorkload, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[PolicyTestPolicy, _Mapping]]] = ..., only_given: _Optional[bool] = ..., actor: _Optional[str] = ...) -> None: ...
 
 class PolicyVerdict(_message.Message):
     __slots__ = ("namespace", "name", "allowed", "denials", "audits", "signatures")
@@ -135,7 +135,7 @@ class PolicyVerdict(_message.Message):
     denials: _containers.RepeatedCompositeFieldContainer[PolicyFinding]
     audits: _containers.RepeatedCompositeFieldContainer[PolicyFinding]
     signatures: _containers.RepeatedCompositeFieldContainer[_types_pb2.SignatureDemand]
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., allowed: bool = ..., denials: _Optional[_Iterable[_Union[PolicyFinding, _Mapping]]] = ..., audits: _Optional[_Iterable[_Union[PolicyFinding, _Mapping]]] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., allowed: _Optional[bool] = ..., denials: _Optional[_Iterable[_Union[PolicyFinding, _Mapping]]] = ..., audits: _Optional[_Iterable[_Union[PolicyFinding, _Mapping]]] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ...) -> None: ...
 
 class TestPoliciesResponse(_message.Message):
     __slots__ = ("verdicts", "policies")
@@ -182,7 +182,7 @@ class ImageCondition(_message.Message):
     tags: _containers.RepeatedScalarFieldContainer[str]
     digests: _containers.RepeatedScalarFieldContainer[str]
     require_digest: bool
-    def __init__(self, references: _Optional[_Iterable[str]] = ..., registries: _Optional[_Iterable[str]] = ..., repositories: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ..., digests: _Optional[_Iterable[str]] = ..., require_digest: bool = ...) -> None: ...
+    def __init__(self, references: _Optional[_Iterable[str]] = ..., registries: _Optional[_Iterable[str]] = ..., repositories: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ..., digests: _Optional[_Iterable[str]] = ..., require_digest: _Optional[bool] = ...) -> None: ...
 
 class RegistryCondition(_message.Message):
     __slots__ = ("hosts",)
@@ -220,7 +220,7 @@ class HostNamespaceCondition(_message.Message):
     network: bool
     pid: bool
     ipc: bool
-    def __init__(self, network: bool = ..., pid: bool = ..., ipc: bool = ...) -> None: ...
+    def __init__(self, network: _Optional[bool] = ..., pid: _Optional[bool] = ..., ipc: _Optional[bool] = ...) -> None: ...
 
 class HostPortCondition(_message.Message):
     __slots__ = ("ports", "protocols")
@@ -238,7 +238,7 @@ class HostAccessCondition(_message.Message):
     paths: _containers.RepeatedScalarFieldContainer[str]
     devices: _containers.RepeatedScalarFieldContainer[str]
     require_read_only: bool
-    def __init__(self, paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ..., require_read_only: bool = ...) -> None: ...
+    def __init__(self, paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ..., require_read_only: _Optional[bool] = ...) -> None: ...
 
 class IngressHostCondition(_message.Message):
     __slots__ = ("domains",)
@@ -335,7 +335,7 @@ class SecurityContextCondition(_message.Message):
     runtime_classes: _containers.RepeatedScalarFieldContainer[str]
     sysctls: _containers.RepeatedScalarFieldContainer[str]
     forbidden_sysctls: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, containers: _Optional[_Iterable[str]] = ..., run_as_non_root: bool = ..., run_as_user: _Optional[_Iterable[str]] = ..., run_as_group: _Optional[_Iterable[str]] = ..., read_only_root_filesystem: bool = ..., seccomp_types: _Optional[_Iterable[str]] = ..., app_armor_types: _Optional[_Iterable[str]] = ..., se_linux: _Optional[_Union[SELinuxCondition, _Mapping]] = ..., runtime_classes: _Optional[_Iterable[str]] = ..., sysctls: _Optional[_Iterable[str]] = ..., forbidden_sysctls: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, containers: _Optional[_Iterable[str]] = ..., run_as_non_root: _Optional[bool] = ..., run_as_user: _Optional[_Iterable[str]] = ..., run_as_group: _Optional[_Iterable[str]] = ..., read_only_root_filesystem: _Optional[bool] = ..., seccomp_types: _Optional[_Iterable[str]] = ..., app_armor_types: _Optional[_Iterable[str]] = ..., se_linux: _Optional[_Union[SELinuxCondition, _Mapping]] = ..., runtime_classes: _Optional[_Iterable[str]] = ..., sysctls: _Optional[_Iterable[str]] = ..., forbidden_sysctls: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SourceCondition(_message.Message):
     __slots__ = ("kinds", "programs")
@@ -399,7 +399,7 @@ class PolicySpec(_message.Message):
     match: PolicyMatch
     rules: _containers.RepeatedCompositeFieldContainer[PolicyRule]
     allow_unsandboxed: bool
-    def __init__(self, description: _Optional[str] = ..., priority: _Optional[int] = ..., match: _Optional[_Union[PolicyMatch, _Mapping]] = ..., rules: _Optional[_Iterable[_Union[PolicyRule, _Mapping]]] = ..., allow_unsandboxed: bool = ...) -> None: ...
+    def __init__(self, description: _Optional[str] = ..., priority: _Optional[int] = ..., match: _Optional[_Union[PolicyMatch, _Mapping]] = ..., rules: _Optional[_Iterable[_Union[PolicyRule, _Mapping]]] = ..., allow_unsandboxed: _Optional[bool] = ...) -> None: ...
 
 class Policy(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import policy_pb2 as cloudless_dot_api_dot_v1_dot_policy__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class PolicyServiceStub(object):
+class PolicyServiceStub:
     """A write that a policy denies is refused with the code `permission_denied` and the reason `PolicyDenied`.
     """
 
@@ -63,7 +63,7 @@ class PolicyServiceStub(object):
                 _registered_method=True)
 
 
-class PolicyServiceServicer(object):
+class PolicyServiceServicer:
     """A write that a policy denies is refused with the code `permission_denied` and the reason `PolicyDenied`.
     """
 
@@ -135,7 +135,7 @@ def add_PolicyServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class PolicyService(object):
+class PolicyService:
     """A write that a policy denies is refused with the code `permission_denied` and the reason `PolicyDenied`.
     """
 

@@ -45,7 +45,7 @@ class ProblemAction(_message.Message):
     request_json: str
     warning: str
     destructive: bool
-    def __init__(self, label: _Optional[str] = ..., rpc: _Optional[str] = ..., request_json: _Optional[str] = ..., warning: _Optional[str] = ..., destructive: bool = ...) -> None: ...
+    def __init__(self, label: _Optional[str] = ..., rpc: _Optional[str] = ..., request_json: _Optional[str] = ..., warning: _Optional[str] = ..., destructive: _Optional[bool] = ...) -> None: ...
 
 class ListProblemsRequest(_message.Message):
     __slots__ = ("namespace", "all_namespaces")
@@ -53,7 +53,7 @@ class ListProblemsRequest(_message.Message):
     ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     all_namespaces: bool
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ...) -> None: ...
 
 class ListProblemsResponse(_message.Message):
     __slots__ = ("problems", "omitted")

@@ -17,13 +17,13 @@ class GetProtectionResponse(_message.Message):
     __slots__ = ("copies",)
     COPIES_FIELD_NUMBER: _ClassVar[int]
     copies: bool
-    def __init__(self, copies: bool = ...) -> None: ...
+    def __init__(self, copies: _Optional[bool] = ...) -> None: ...
 
 class PutDefaultProtectionRequest(_message.Message):
     __slots__ = ("copies",)
     COPIES_FIELD_NUMBER: _ClassVar[int]
     copies: bool
-    def __init__(self, copies: bool = ...) -> None: ...
+    def __init__(self, copies: _Optional[bool] = ...) -> None: ...
 
 class PutDefaultProtectionResponse(_message.Message):
     __slots__ = ("changed",)
@@ -39,7 +39,7 @@ class ListUnmanagedDataRequest(_message.Message):
     namespace: str
     all_namespaces: bool
     ask_nodes: bool
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., ask_nodes: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., ask_nodes: _Optional[bool] = ...) -> None: ...
 
 class ListUnmanagedDataResponse(_message.Message):
     __slots__ = ("data",)
@@ -83,10 +83,10 @@ class FabricProtection(_message.Message):
     saved_copies: _containers.RepeatedCompositeFieldContainer[_offsite_pb2.SavedCopy]
     suspended: _offsite_pb2.OffsiteTarget
     restored_from_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., copies: bool = ..., offsite: _Optional[_Union[_offsite_pb2.OffsiteTarget, _Mapping]] = ..., earlier_passwords: _Optional[_Iterable[str]] = ..., saved_apps: _Optional[_Iterable[_Union[_offsite_pb2.SavedApp, _Mapping]]] = ..., saved_copies: _Optional[_Iterable[_Union[_offsite_pb2.SavedCopy, _Mapping]]] = ..., suspended: _Optional[_Union[_offsite_pb2.OffsiteTarget, _Mapping]] = ..., restored_from_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., copies: _Optional[bool] = ..., offsite: _Optional[_Union[_offsite_pb2.OffsiteTarget, _Mapping]] = ..., earlier_passwords: _Optional[_Iterable[str]] = ..., saved_apps: _Optional[_Iterable[_Union[_offsite_pb2.SavedApp, _Mapping]]] = ..., saved_copies: _Optional[_Iterable[_Union[_offsite_pb2.SavedCopy, _Mapping]]] = ..., suspended: _Optional[_Union[_offsite_pb2.OffsiteTarget, _Mapping]] = ..., restored_from_ms: _Optional[int] = ...) -> None: ...
 
 class SetDefaultProtection(_message.Message):
     __slots__ = ("copies",)
     COPIES_FIELD_NUMBER: _ClassVar[int]
     copies: bool
-    def __init__(self, copies: bool = ...) -> None: ...
+    def __init__(self, copies: _Optional[bool] = ...) -> None: ...

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import protection_pb2 as cloudless_dot_api_dot_v1_dot_protection__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class ProtectionServiceStub(object):
+class ProtectionServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -52,7 +52,7 @@ class ProtectionServiceStub(object):
                 _registered_method=True)
 
 
-class ProtectionServiceServicer(object):
+class ProtectionServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetProtection(self, request, context):
@@ -101,7 +101,7 @@ def add_ProtectionServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ProtectionService(object):
+class ProtectionService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -31,7 +31,7 @@ class ProxyEntryPoint(_message.Message):
     redirects: bool
     middlewares: _containers.RepeatedScalarFieldContainer[str]
     unsupported: str
-    def __init__(self, name: _Optional[str] = ..., port: _Optional[int] = ..., public: bool = ..., tls: bool = ..., as_default: bool = ..., redirects: bool = ..., middlewares: _Optional[_Iterable[str]] = ..., unsupported: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., port: _Optional[int] = ..., public: _Optional[bool] = ..., tls: _Optional[bool] = ..., as_default: _Optional[bool] = ..., redirects: _Optional[bool] = ..., middlewares: _Optional[_Iterable[str]] = ..., unsupported: _Optional[str] = ...) -> None: ...
 
 class ProxyMiddleware(_message.Message):
     __slots__ = ("name", "steps", "allow_from", "deny_from", "basic_auth", "forward_auth", "max_body_size_bytes", "https_only", "unsupported", "defined_by")
@@ -55,7 +55,7 @@ class ProxyMiddleware(_message.Message):
     https_only: bool
     unsupported: str
     defined_by: _ingress_proxy_pb2.LabelledService
-    def __init__(self, name: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., deny_from: _Optional[_Iterable[str]] = ..., basic_auth: _Optional[_Union[_ingress_pb2.IngressBasicAuth, _Mapping]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., max_body_size_bytes: _Optional[int] = ..., https_only: bool = ..., unsupported: _Optional[str] = ..., defined_by: _Optional[_Union[_ingress_proxy_pb2.LabelledService, _Mapping]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[_ingress_options_pb2.IngressMiddleware, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., deny_from: _Optional[_Iterable[str]] = ..., basic_auth: _Optional[_Union[_ingress_pb2.IngressBasicAuth, _Mapping]] = ..., forward_auth: _Optional[_Union[_ingress_auth_pb2.IngressForwardAuth, _Mapping]] = ..., max_body_size_bytes: _Optional[int] = ..., https_only: _Optional[bool] = ..., unsupported: _Optional[str] = ..., defined_by: _Optional[_Union[_ingress_proxy_pb2.LabelledService, _Mapping]] = ...) -> None: ...
 
 class ProxyConfigSpec(_message.Message):
     __slots__ = ("program", "must_enable", "constraints", "entry_points", "middlewares", "private", "trusted_proxies", "networks", "removed", "used_by")
@@ -79,7 +79,7 @@ class ProxyConfigSpec(_message.Message):
     networks: _containers.RepeatedScalarFieldContainer[str]
     removed: str
     used_by: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, program: _Optional[str] = ..., must_enable: bool = ..., constraints: _Optional[str] = ..., entry_points: _Optional[_Iterable[_Union[ProxyEntryPoint, _Mapping]]] = ..., middlewares: _Optional[_Iterable[_Union[ProxyMiddleware, _Mapping]]] = ..., private: bool = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., networks: _Optional[_Iterable[str]] = ..., removed: _Optional[str] = ..., used_by: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, program: _Optional[str] = ..., must_enable: _Optional[bool] = ..., constraints: _Optional[str] = ..., entry_points: _Optional[_Iterable[_Union[ProxyEntryPoint, _Mapping]]] = ..., middlewares: _Optional[_Iterable[_Union[ProxyMiddleware, _Mapping]]] = ..., private: _Optional[bool] = ..., trusted_proxies: _Optional[_Iterable[str]] = ..., networks: _Optional[_Iterable[str]] = ..., removed: _Optional[str] = ..., used_by: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ProxyConfig(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms")
@@ -109,7 +109,7 @@ class PutProxyConfigRequest(_message.Message):
     dry_run: bool
     allow_wider: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ProxyConfigSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., allow_wider: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ProxyConfigSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., allow_wider: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutProxyConfigResponse(_message.Message):
     __slots__ = ("proxyconfig", "changed")
@@ -169,7 +169,7 @@ class WatchProxyConfigsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, proxyconfig: _Optional[_Union[ProxyConfig, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, proxyconfig: _Optional[_Union[ProxyConfig, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteProxyConfigRequest(_message.Message):
     __slots__ = ("namespace", "name", "allow_wider")
@@ -179,7 +179,7 @@ class DeleteProxyConfigRequest(_message.Message):
     namespace: str
     name: str
     allow_wider: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class DeleteProxyConfigResponse(_message.Message):
     __slots__ = ()

@@ -61,7 +61,7 @@ class PutQuotaRequest(_message.Message):
     spec: QuotaSpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[QuotaSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[QuotaSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class PutQuotaResponse(_message.Message):
     __slots__ = ("quota", "changed")
@@ -121,7 +121,7 @@ class WatchQuotasResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, quota: _Optional[_Union[Quota, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, quota: _Optional[_Union[Quota, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteQuotaRequest(_message.Message):
     __slots__ = ("namespace", "name")

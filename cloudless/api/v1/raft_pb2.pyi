@@ -21,7 +21,7 @@ class MemberHello(_message.Message):
     to: str
     cluster_id: str
     takes_answers: bool
-    def __init__(self, protocol: _Optional[int] = ..., protocol_oldest: _Optional[int] = ..., member_id: _Optional[str] = ..., to: _Optional[str] = ..., cluster_id: _Optional[str] = ..., takes_answers: bool = ...) -> None: ...
+    def __init__(self, protocol: _Optional[int] = ..., protocol_oldest: _Optional[int] = ..., member_id: _Optional[str] = ..., to: _Optional[str] = ..., cluster_id: _Optional[str] = ..., takes_answers: _Optional[bool] = ...) -> None: ...
 
 class MemberWelcome(_message.Message):
     __slots__ = ("protocol", "member_id", "cluster_id", "refused", "message")
@@ -57,7 +57,7 @@ class RaftRequestVote(_message.Message):
     last_term: int
     pre: bool
     transfer: bool
-    def __init__(self, term: _Optional[int] = ..., last_index: _Optional[int] = ..., last_term: _Optional[int] = ..., pre: bool = ..., transfer: bool = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., last_index: _Optional[int] = ..., last_term: _Optional[int] = ..., pre: _Optional[bool] = ..., transfer: _Optional[bool] = ...) -> None: ...
 
 class RaftVoteResponse(_message.Message):
     __slots__ = ("term", "granted", "pre")
@@ -67,7 +67,7 @@ class RaftVoteResponse(_message.Message):
     term: int
     granted: bool
     pre: bool
-    def __init__(self, term: _Optional[int] = ..., granted: bool = ..., pre: bool = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., granted: _Optional[bool] = ..., pre: _Optional[bool] = ...) -> None: ...
 
 class RaftAppendEntries(_message.Message):
     __slots__ = ("term", "previous_index", "previous_term", "commit_index", "round", "runs", "entries")
@@ -103,7 +103,7 @@ class RaftAppendResponse(_message.Message):
     refused_index: int
     hint_index: int
     hint_term: int
-    def __init__(self, term: _Optional[int] = ..., success: bool = ..., match_index: _Optional[int] = ..., round: _Optional[int] = ..., refused_index: _Optional[int] = ..., hint_index: _Optional[int] = ..., hint_term: _Optional[int] = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., success: _Optional[bool] = ..., match_index: _Optional[int] = ..., round: _Optional[int] = ..., refused_index: _Optional[int] = ..., hint_index: _Optional[int] = ..., hint_term: _Optional[int] = ...) -> None: ...
 
 class RaftTimeoutNow(_message.Message):
     __slots__ = ("term",)
@@ -143,7 +143,7 @@ class RaftSnapshotResponse(_message.Message):
     offset: int
     installed: bool
     round: int
-    def __init__(self, term: _Optional[int] = ..., index: _Optional[int] = ..., offset: _Optional[int] = ..., installed: bool = ..., round: _Optional[int] = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., index: _Optional[int] = ..., offset: _Optional[int] = ..., installed: _Optional[bool] = ..., round: _Optional[int] = ...) -> None: ...
 
 class RaftReadRequest(_message.Message):
     __slots__ = ("term", "id")

@@ -120,7 +120,7 @@ class RecoveryCopyOpen(_message.Message):
     delete: _containers.RepeatedScalarFieldContainer[str]
     put: _containers.RepeatedCompositeFieldContainer[RecoveryFile]
     list: bool
-    def __init__(self, card: _Optional[_Union[RecoveryCard, _Mapping]] = ..., delete: _Optional[_Iterable[str]] = ..., put: _Optional[_Iterable[_Union[RecoveryFile, _Mapping]]] = ..., list: bool = ...) -> None: ...
+    def __init__(self, card: _Optional[_Union[RecoveryCard, _Mapping]] = ..., delete: _Optional[_Iterable[str]] = ..., put: _Optional[_Iterable[_Union[RecoveryFile, _Mapping]]] = ..., list: _Optional[bool] = ...) -> None: ...
 
 class RecoveryListing(_message.Message):
     __slots__ = ("files",)

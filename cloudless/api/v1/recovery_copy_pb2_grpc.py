@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import recovery_copy_pb2 as cloudless_dot_api_dot_v1_dot_recovery__copy__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class RecoveryKeyServiceStub(object):
+class RecoveryKeyServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -42,7 +42,7 @@ class RecoveryKeyServiceStub(object):
                 _registered_method=True)
 
 
-class RecoveryKeyServiceServicer(object):
+class RecoveryKeyServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutRecoveryKey(self, request, context):
@@ -68,7 +68,7 @@ def add_RecoveryKeyServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class RecoveryKeyService(object):
+class RecoveryKeyService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -30,7 +30,7 @@ class Release(_message.Message):
     uploaded_at_ms: int
     current_index: int
     build: str
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., version: _Optional[str] = ..., serial: _Optional[int] = ..., downgrade: bool = ..., keys: _Optional[_Iterable[str]] = ..., files: _Optional[_Iterable[_Union[ReleaseFile, _Mapping]]] = ..., uploaded_at_ms: _Optional[int] = ..., current_index: _Optional[int] = ..., build: _Optional[str] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., version: _Optional[str] = ..., serial: _Optional[int] = ..., downgrade: _Optional[bool] = ..., keys: _Optional[_Iterable[str]] = ..., files: _Optional[_Iterable[_Union[ReleaseFile, _Mapping]]] = ..., uploaded_at_ms: _Optional[int] = ..., current_index: _Optional[int] = ..., build: _Optional[str] = ...) -> None: ...
 
 class ReleaseFile(_message.Message):
     __slots__ = ("name", "size_bytes", "sha256")
@@ -72,7 +72,7 @@ class ReleaseUpload(_message.Message):
     root: bytes
     targets: bytes
     current: bool
-    def __init__(self, root: _Optional[bytes] = ..., targets: _Optional[bytes] = ..., current: bool = ...) -> None: ...
+    def __init__(self, root: _Optional[bytes] = ..., targets: _Optional[bytes] = ..., current: _Optional[bool] = ...) -> None: ...
 
 class UploadReleaseResponse(_message.Message):
     __slots__ = ("missing", "release")
@@ -130,4 +130,4 @@ class PutRelease(_message.Message):
     release: Release
     current: bool
     drop: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, release: _Optional[_Union[Release, _Mapping]] = ..., current: bool = ..., drop: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, release: _Optional[_Union[Release, _Mapping]] = ..., current: _Optional[bool] = ..., drop: _Optional[_Iterable[str]] = ...) -> None: ...

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import release_pb2 as cloudless_dot_api_dot_v1_dot_release__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class ReleaseServiceStub(object):
+class ReleaseServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -57,7 +57,7 @@ class ReleaseServiceStub(object):
                 _registered_method=True)
 
 
-class ReleaseServiceServicer(object):
+class ReleaseServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListReleases(self, request, context):
@@ -119,7 +119,7 @@ def add_ReleaseServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ReleaseService(object):
+class ReleaseService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

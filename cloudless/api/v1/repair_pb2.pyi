@@ -46,7 +46,7 @@ class HolderHealth(_message.Message):
     sole: int
     moving: int
     leaving: bool
-    def __init__(self, node_id: _Optional[str] = ..., chunks: _Optional[int] = ..., sole: _Optional[int] = ..., moving: _Optional[int] = ..., leaving: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., chunks: _Optional[int] = ..., sole: _Optional[int] = ..., moving: _Optional[int] = ..., leaving: _Optional[bool] = ...) -> None: ...
 
 class ChunkCount(_message.Message):
     __slots__ = ("name", "chunks")
@@ -114,7 +114,7 @@ class Maintenance(_message.Message):
     dropped: int
     corrected: int
     scrubs: _containers.RepeatedCompositeFieldContainer[ScrubResult]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., mark: _Optional[int] = ..., marked_at_ms: _Optional[int] = ..., garbage: bool = ..., sweep: _Optional[int] = ..., scrub: _Optional[int] = ..., resumed: _Optional[int] = ..., dropped: _Optional[int] = ..., corrected: _Optional[int] = ..., scrubs: _Optional[_Iterable[_Union[ScrubResult, _Mapping]]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., mark: _Optional[int] = ..., marked_at_ms: _Optional[int] = ..., garbage: _Optional[bool] = ..., sweep: _Optional[int] = ..., scrub: _Optional[int] = ..., resumed: _Optional[int] = ..., dropped: _Optional[int] = ..., corrected: _Optional[int] = ..., scrubs: _Optional[_Iterable[_Union[ScrubResult, _Mapping]]] = ...) -> None: ...
 
 class ChunkCopy(_message.Message):
     __slots__ = ("chunk", "position", "node_id", "name", "size")
@@ -136,7 +136,7 @@ class RepairTask(_message.Message):
     URGENT_FIELD_NUMBER: _ClassVar[int]
     copy: ChunkCopy
     urgent: bool
-    def __init__(self, copy: _Optional[_Union[ChunkCopy, _Mapping]] = ..., urgent: bool = ...) -> None: ...
+    def __init__(self, copy: _Optional[_Union[ChunkCopy, _Mapping]] = ..., urgent: _Optional[bool] = ...) -> None: ...
 
 class RepairBatch(_message.Message):
     __slots__ = ("metadata", "revision", "issued_at_ms", "tasks")
@@ -182,7 +182,7 @@ class HolderStatus(_message.Message):
     tasks: int
     scrub: ScrubResult
     scrub_pending: bool
-    def __init__(self, node_id: _Optional[str] = ..., zone: _Optional[str] = ..., state: _Optional[str] = ..., absent_since_ms: _Optional[int] = ..., gone_at_ms: _Optional[int] = ..., refusing: _Optional[str] = ..., draining: bool = ..., metered: bool = ..., stable: bool = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., health: _Optional[_Union[HolderHealth, _Mapping]] = ..., tasks: _Optional[int] = ..., scrub: _Optional[_Union[ScrubResult, _Mapping]] = ..., scrub_pending: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., zone: _Optional[str] = ..., state: _Optional[str] = ..., absent_since_ms: _Optional[int] = ..., gone_at_ms: _Optional[int] = ..., refusing: _Optional[str] = ..., draining: _Optional[bool] = ..., metered: _Optional[bool] = ..., stable: _Optional[bool] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., health: _Optional[_Union[HolderHealth, _Mapping]] = ..., tasks: _Optional[int] = ..., scrub: _Optional[_Union[ScrubResult, _Mapping]] = ..., scrub_pending: _Optional[bool] = ...) -> None: ...
 
 class GetStorageStatusRequest(_message.Message):
     __slots__ = ()
@@ -214,7 +214,7 @@ class GetStorageStatusResponse(_message.Message):
     next_collection_at_ms: int
     sealed_repositories: int
     log_archive_failure: str
-    def __init__(self, buckets: _Optional[_Iterable[_Union[BucketHealth, _Mapping]]] = ..., holders: _Optional[_Iterable[_Union[HolderStatus, _Mapping]]] = ..., work: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., surveyed_at_ms: _Optional[int] = ..., current: bool = ..., paused: bool = ..., collection_suspended: bool = ..., collected_at_ms: _Optional[int] = ..., next_collection_at_ms: _Optional[int] = ..., sealed_repositories: _Optional[int] = ..., log_archive_failure: _Optional[str] = ...) -> None: ...
+    def __init__(self, buckets: _Optional[_Iterable[_Union[BucketHealth, _Mapping]]] = ..., holders: _Optional[_Iterable[_Union[HolderStatus, _Mapping]]] = ..., work: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., surveyed_at_ms: _Optional[int] = ..., current: _Optional[bool] = ..., paused: _Optional[bool] = ..., collection_suspended: _Optional[bool] = ..., collected_at_ms: _Optional[int] = ..., next_collection_at_ms: _Optional[int] = ..., sealed_repositories: _Optional[int] = ..., log_archive_failure: _Optional[str] = ...) -> None: ...
 
 class GetBucketHealthRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -236,7 +236,7 @@ class GetBucketHealthResponse(_message.Message):
     current: bool
     holders: int
     replication_factor: int
-    def __init__(self, health: _Optional[_Union[BucketHealth, _Mapping]] = ..., surveyed_at_ms: _Optional[int] = ..., current: bool = ..., holders: _Optional[int] = ..., replication_factor: _Optional[int] = ...) -> None: ...
+    def __init__(self, health: _Optional[_Union[BucketHealth, _Mapping]] = ..., surveyed_at_ms: _Optional[int] = ..., current: _Optional[bool] = ..., holders: _Optional[int] = ..., replication_factor: _Optional[int] = ...) -> None: ...
 
 class StartScrubRequest(_message.Message):
     __slots__ = ()
@@ -262,7 +262,7 @@ class ResumeCollectionRequest(_message.Message):
     __slots__ = ("delete_newer_snapshots",)
     DELETE_NEWER_SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     delete_newer_snapshots: bool
-    def __init__(self, delete_newer_snapshots: bool = ...) -> None: ...
+    def __init__(self, delete_newer_snapshots: _Optional[bool] = ...) -> None: ...
 
 class ResumeCollectionResponse(_message.Message):
     __slots__ = ("was_suspended", "sealed_repositories", "unsealed_repositories")
@@ -272,7 +272,7 @@ class ResumeCollectionResponse(_message.Message):
     was_suspended: bool
     sealed_repositories: int
     unsealed_repositories: int
-    def __init__(self, was_suspended: bool = ..., sealed_repositories: _Optional[int] = ..., unsealed_repositories: _Optional[int] = ...) -> None: ...
+    def __init__(self, was_suspended: _Optional[bool] = ..., sealed_repositories: _Optional[int] = ..., unsealed_repositories: _Optional[int] = ...) -> None: ...
 
 class PollRepairRequest(_message.Message):
     __slots__ = ("wait", "batch", "sweep", "scrub")
@@ -284,7 +284,7 @@ class PollRepairRequest(_message.Message):
     batch: int
     sweep: int
     scrub: int
-    def __init__(self, wait: bool = ..., batch: _Optional[int] = ..., sweep: _Optional[int] = ..., scrub: _Optional[int] = ...) -> None: ...
+    def __init__(self, wait: _Optional[bool] = ..., batch: _Optional[int] = ..., sweep: _Optional[int] = ..., scrub: _Optional[int] = ...) -> None: ...
 
 class PollRepairResponse(_message.Message):
     __slots__ = ("batch", "tasks", "sources", "sweep", "scrub", "repair_bytes_per_s", "scrub_bytes_per_s", "scrub_interval_ms", "trash_retention_ms")
@@ -372,7 +372,7 @@ class ReportChunksRequest(_message.Message):
     found: _containers.RepeatedScalarFieldContainer[bytes]
     garbage: bool
     scrub: ScrubResult
-    def __init__(self, index: _Optional[int] = ..., lost: _Optional[_Iterable[bytes]] = ..., found: _Optional[_Iterable[bytes]] = ..., garbage: bool = ..., scrub: _Optional[_Union[ScrubResult, _Mapping]] = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., lost: _Optional[_Iterable[bytes]] = ..., found: _Optional[_Iterable[bytes]] = ..., garbage: _Optional[bool] = ..., scrub: _Optional[_Union[ScrubResult, _Mapping]] = ...) -> None: ...
 
 class ReportChunksResponse(_message.Message):
     __slots__ = ()
@@ -414,7 +414,7 @@ class CorrectCopies(_message.Message):
     lost: _containers.RepeatedCompositeFieldContainer[ChunkCopy]
     found: _containers.RepeatedCompositeFieldContainer[ChunkCopy]
     garbage: bool
-    def __init__(self, seen: _Optional[int] = ..., lost: _Optional[_Iterable[_Union[ChunkCopy, _Mapping]]] = ..., found: _Optional[_Iterable[_Union[ChunkCopy, _Mapping]]] = ..., garbage: bool = ...) -> None: ...
+    def __init__(self, seen: _Optional[int] = ..., lost: _Optional[_Iterable[_Union[ChunkCopy, _Mapping]]] = ..., found: _Optional[_Iterable[_Union[ChunkCopy, _Mapping]]] = ..., garbage: _Optional[bool] = ...) -> None: ...
 
 class BeginSweep(_message.Message):
     __slots__ = ("mark",)
@@ -432,7 +432,7 @@ class RequestMaintenance(_message.Message):
     sweep: bool
     resume: bool
     delete_newer_snapshots: bool
-    def __init__(self, scrub: bool = ..., sweep: bool = ..., resume: bool = ..., delete_newer_snapshots: bool = ...) -> None: ...
+    def __init__(self, scrub: _Optional[bool] = ..., sweep: _Optional[bool] = ..., resume: _Optional[bool] = ..., delete_newer_snapshots: _Optional[bool] = ...) -> None: ...
 
 class RecordScrub(_message.Message):
     __slots__ = ("result",)

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import repair_pb2 as cloudless_dot_api_dot_v1_dot_repair__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class RepairServiceStub(object):
+class RepairServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -87,7 +87,7 @@ class RepairServiceStub(object):
                 _registered_method=True)
 
 
-class RepairServiceServicer(object):
+class RepairServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetStorageStatus(self, request, context):
@@ -221,7 +221,7 @@ def add_RepairServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class RepairService(object):
+class RepairService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

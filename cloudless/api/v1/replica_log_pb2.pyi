@@ -50,7 +50,7 @@ class ReadLogsRequest(_message.Message):
     contains: str
     tail_lines: int
     follow: bool
-    def __init__(self, namespace: _Optional[str] = ..., app: _Optional[str] = ..., workload: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., since_time_ms: _Optional[int] = ..., until_time_ms: _Optional[int] = ..., contains: _Optional[str] = ..., tail_lines: _Optional[int] = ..., follow: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., app: _Optional[str] = ..., workload: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., since_time_ms: _Optional[int] = ..., until_time_ms: _Optional[int] = ..., contains: _Optional[str] = ..., tail_lines: _Optional[int] = ..., follow: _Optional[bool] = ...) -> None: ...
 
 class LogGap(_message.Message):
     __slots__ = ("replica_id", "node_id", "message", "incomplete")
@@ -62,7 +62,7 @@ class LogGap(_message.Message):
     node_id: str
     message: str
     incomplete: bool
-    def __init__(self, replica_id: _Optional[str] = ..., node_id: _Optional[str] = ..., message: _Optional[str] = ..., incomplete: bool = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., node_id: _Optional[str] = ..., message: _Optional[str] = ..., incomplete: _Optional[bool] = ...) -> None: ...
 
 class ReadLogsResponse(_message.Message):
     __slots__ = ("lines", "gaps", "caught_up")
@@ -72,7 +72,7 @@ class ReadLogsResponse(_message.Message):
     lines: _containers.RepeatedCompositeFieldContainer[ReplicaLogLine]
     gaps: _containers.RepeatedCompositeFieldContainer[LogGap]
     caught_up: bool
-    def __init__(self, lines: _Optional[_Iterable[_Union[ReplicaLogLine, _Mapping]]] = ..., gaps: _Optional[_Iterable[_Union[LogGap, _Mapping]]] = ..., caught_up: bool = ...) -> None: ...
+    def __init__(self, lines: _Optional[_Iterable[_Union[ReplicaLogLine, _Mapping]]] = ..., gaps: _Optional[_Iterable[_Union[LogGap, _Mapping]]] = ..., caught_up: _Optional[bool] = ...) -> None: ...
 
 class LogArchive(_message.Message):
     __slots__ = ("enabled", "retention_ms", "quota_bytes", "namespace", "bucket", "size_bytes", "objects", "holders", "failure")
@@ -94,7 +94,7 @@ class LogArchive(_message.Message):
     objects: int
     holders: int
     failure: str
-    def __init__(self, enabled: bool = ..., retention_ms: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., size_bytes: _Optional[int] = ..., objects: _Optional[int] = ..., holders: _Optional[int] = ..., failure: _Optional[str] = ...) -> None: ...
+    def __init__(self, enabled: _Optional[bool] = ..., retention_ms: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., size_bytes: _Optional[int] = ..., objects: _Optional[int] = ..., holders: _Optional[int] = ..., failure: _Optional[str] = ...) -> None: ...
 
 class GetLogArchiveRequest(_message.Message):
     __slots__ = ()
@@ -114,7 +114,7 @@ class SetLogArchiveRequest(_message.Message):
     enabled: bool
     retention_ms: int
     quota_bytes: int
-    def __init__(self, enabled: bool = ..., retention_ms: _Optional[int] = ..., quota_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, enabled: _Optional[bool] = ..., retention_ms: _Optional[int] = ..., quota_bytes: _Optional[int] = ...) -> None: ...
 
 class SetLogArchiveResponse(_message.Message):
     __slots__ = ("archive",)

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import replica_log_pb2 as cloudless_dot_api_dot_v1_dot_replica__log__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class LogServiceStub(object):
+class LogServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -57,7 +57,7 @@ class LogServiceStub(object):
                 _registered_method=True)
 
 
-class LogServiceServicer(object):
+class LogServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ReadLogs(self, request, context):
@@ -119,7 +119,7 @@ def add_LogServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class LogService(object):
+class LogService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -60,7 +60,7 @@ class RestorePointCopy(_message.Message):
     id: int
     root: str
     repeats: bool
-    def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., id: _Optional[int] = ..., root: _Optional[str] = ..., repeats: bool = ...) -> None: ...
+    def __init__(self, location: _Optional[str] = ..., repository: _Optional[str] = ..., id: _Optional[int] = ..., root: _Optional[str] = ..., repeats: _Optional[bool] = ...) -> None: ...
 
 class RestorePointStatus(_message.Message):
     __slots__ = ("problem", "stored", "tested_at_ms", "uncovered")
@@ -108,7 +108,7 @@ class RestoreAppRequest(_message.Message):
     erase_data: bool
     allow_wider: bool
     keep_closed: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., id: _Optional[str] = ..., at_ms: _Optional[int] = ..., data_only: bool = ..., dry_run: bool = ..., erase_data: bool = ..., allow_wider: bool = ..., keep_closed: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., id: _Optional[str] = ..., at_ms: _Optional[int] = ..., data_only: _Optional[bool] = ..., dry_run: _Optional[bool] = ..., erase_data: _Optional[bool] = ..., allow_wider: _Optional[bool] = ..., keep_closed: _Optional[bool] = ...) -> None: ...
 
 class RestoreAppResponse(_message.Message):
     __slots__ = ("point", "update", "warnings")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import restore_point_pb2 as cloudless_dot_api_dot_v1_dot_restore__point__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class RestorePointServiceStub(object):
+class RestorePointServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -47,7 +47,7 @@ class RestorePointServiceStub(object):
                 _registered_method=True)
 
 
-class RestorePointServiceServicer(object):
+class RestorePointServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListRestorePoints(self, request, context):
@@ -85,7 +85,7 @@ def add_RestorePointServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class RestorePointService(object):
+class RestorePointService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -35,7 +35,7 @@ class WorkflowVersion(_message.Message):
     first_uid: int
     author: str
     author_role: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., generation: _Optional[int] = ..., graph: _Optional[bytes] = ..., spec: _Optional[bytes] = ..., created_at_ms: _Optional[int] = ..., retired: bool = ..., live_runs: _Optional[int] = ..., revision: _Optional[int] = ..., first_uid: _Optional[int] = ..., author: _Optional[str] = ..., author_role: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., generation: _Optional[int] = ..., graph: _Optional[bytes] = ..., spec: _Optional[bytes] = ..., created_at_ms: _Optional[int] = ..., retired: _Optional[bool] = ..., live_runs: _Optional[int] = ..., revision: _Optional[int] = ..., first_uid: _Optional[int] = ..., author: _Optional[str] = ..., author_role: _Optional[str] = ...) -> None: ...
 
 class LiveRun(_message.Message):
     __slots__ = ("namespace", "id", "workflow", "version", "parts", "size_bytes", "revision")
@@ -152,7 +152,7 @@ class RunEvent(_message.Message):
     type: str
     description: str
     warning: bool
-    def __init__(self, type: _Optional[str] = ..., description: _Optional[str] = ..., warning: bool = ...) -> None: ...
+    def __init__(self, type: _Optional[str] = ..., description: _Optional[str] = ..., warning: _Optional[bool] = ...) -> None: ...
 
 class RunChange(_message.Message):
     __slots__ = ("namespace", "id", "expected_revision", "workflow", "version", "changed", "removed", "history", "summary", "archive", "restored", "events", "migrated")
@@ -189,7 +189,7 @@ class RunChange(_message.Message):
     restored: WorkflowVersion
     events: _containers.RepeatedCompositeFieldContainer[RunEvent]
     migrated: bool
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., expected_revision: _Optional[int] = ..., workflow: _Optional[str] = ..., version: _Optional[int] = ..., changed: _Optional[_Mapping[str, str]] = ..., removed: _Optional[_Iterable[str]] = ..., history: _Optional[_Iterable[_Union[HistoryRecord, _Mapping]]] = ..., summary: _Optional[_Union[StoredRun, _Mapping]] = ..., archive: bool = ..., restored: _Optional[_Union[WorkflowVersion, _Mapping]] = ..., events: _Optional[_Iterable[_Union[RunEvent, _Mapping]]] = ..., migrated: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., expected_revision: _Optional[int] = ..., workflow: _Optional[str] = ..., version: _Optional[int] = ..., changed: _Optional[_Mapping[str, str]] = ..., removed: _Optional[_Iterable[str]] = ..., history: _Optional[_Iterable[_Union[HistoryRecord, _Mapping]]] = ..., summary: _Optional[_Union[StoredRun, _Mapping]] = ..., archive: _Optional[bool] = ..., restored: _Optional[_Union[WorkflowVersion, _Mapping]] = ..., events: _Optional[_Iterable[_Union[RunEvent, _Mapping]]] = ..., migrated: _Optional[bool] = ...) -> None: ...
 
 class RecordChange(_message.Message):
     __slots__ = ("namespace", "name", "expected_revision", "data")

@@ -185,7 +185,7 @@ class StartWorkflowRunRequest(_message.Message):
     version: int
     by_task: bool
     run_after_ms: int
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., input_json: _Optional[str] = ..., key: _Optional[str] = ..., date_ms: _Optional[int] = ..., at: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., by_task: bool = ..., run_after_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., input_json: _Optional[str] = ..., key: _Optional[str] = ..., date_ms: _Optional[int] = ..., at: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., by_task: _Optional[bool] = ..., run_after_ms: _Optional[int] = ...) -> None: ...
 
 class StartWorkflowRunResponse(_message.Message):
     __slots__ = ("run", "created")
@@ -193,7 +193,7 @@ class StartWorkflowRunResponse(_message.Message):
     CREATED_FIELD_NUMBER: _ClassVar[int]
     run: WorkflowRun
     created: bool
-    def __init__(self, run: _Optional[_Union[WorkflowRun, _Mapping]] = ..., created: bool = ...) -> None: ...
+    def __init__(self, run: _Optional[_Union[WorkflowRun, _Mapping]] = ..., created: _Optional[bool] = ...) -> None: ...
 
 class GetWorkflowRunRequest(_message.Message):
     __slots__ = ("namespace", "id")
@@ -239,7 +239,7 @@ class ListWorkflowRunsRequest(_message.Message):
     oldest_first: bool
     version: int
     count: bool
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., phases: _Optional[_Iterable[str]] = ..., key: _Optional[str] = ..., parent: _Optional[int] = ..., since_ms: _Optional[int] = ..., until_ms: _Optional[int] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., cause: _Optional[str] = ..., oldest_first: bool = ..., version: _Optional[int] = ..., count: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., workflow: _Optional[str] = ..., phases: _Optional[_Iterable[str]] = ..., key: _Optional[str] = ..., parent: _Optional[int] = ..., since_ms: _Optional[int] = ..., until_ms: _Optional[int] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., cause: _Optional[str] = ..., oldest_first: _Optional[bool] = ..., version: _Optional[int] = ..., count: _Optional[bool] = ...) -> None: ...
 
 class ListWorkflowRunsResponse(_message.Message):
     __slots__ = ("runs", "next_page_token", "total")
@@ -259,7 +259,7 @@ class WatchWorkflowRunRequest(_message.Message):
     namespace: str
     id: int
     outcome_only: bool
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., outcome_only: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., outcome_only: _Optional[bool] = ...) -> None: ...
 
 class WatchWorkflowRunResponse(_message.Message):
     __slots__ = ("run",)
@@ -331,7 +331,7 @@ class GetWorkflowRunContextRequest(_message.Message):
     id: int
     token: int
     scopes: bool
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., token: _Optional[int] = ..., scopes: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., token: _Optional[int] = ..., scopes: _Optional[bool] = ...) -> None: ...
 
 class GetWorkflowRunContextResponse(_message.Message):
     __slots__ = ("input_json", "vars_json", "steps_json", "run_json", "scopes_json", "task_input_json")
@@ -381,7 +381,7 @@ class RerunWorkflowRunRequest(_message.Message):
     only: bool
     latest: bool
     keep_items: bool
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., steps: _Optional[_Iterable[str]] = ..., only: bool = ..., latest: bool = ..., keep_items: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., steps: _Optional[_Iterable[str]] = ..., only: _Optional[bool] = ..., latest: _Optional[bool] = ..., keep_items: _Optional[bool] = ...) -> None: ...
 
 class RerunWorkflowRunResponse(_message.Message):
     __slots__ = ("run",)
@@ -435,7 +435,7 @@ class Incident(_message.Message):
     sequence: int
     version: int
     business: bool
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., workflow: _Optional[str] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., sequence: _Optional[int] = ..., version: _Optional[int] = ..., business: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., workflow: _Optional[str] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., sequence: _Optional[int] = ..., version: _Optional[int] = ..., business: _Optional[bool] = ...) -> None: ...
 
 class ListIncidentsRequest(_message.Message):
     __slots__ = ("namespace", "all_namespaces", "workflow", "page_size", "page_token", "run_id")
@@ -451,7 +451,7 @@ class ListIncidentsRequest(_message.Message):
     page_size: int
     page_token: str
     run_id: int
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., run_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., workflow: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., run_id: _Optional[int] = ...) -> None: ...
 
 class ListIncidentsResponse(_message.Message):
     __slots__ = ("incidents", "next_page_token")
@@ -497,7 +497,7 @@ class SetWorkflowRunVariablesRequest(_message.Message):
     variables_json: str
     token: int
     local: bool
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., variables_json: _Optional[str] = ..., token: _Optional[int] = ..., local: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., variables_json: _Optional[str] = ..., token: _Optional[int] = ..., local: _Optional[bool] = ...) -> None: ...
 
 class SetWorkflowRunVariablesResponse(_message.Message):
     __slots__ = ("run",)

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import run_pb2 as cloudless_dot_api_dot_v1_dot_run__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class WorkflowRunServiceStub(object):
+class WorkflowRunServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -107,7 +107,7 @@ class WorkflowRunServiceStub(object):
                 _registered_method=True)
 
 
-class WorkflowRunServiceServicer(object):
+class WorkflowRunServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def StartWorkflowRun(self, request, context):
@@ -287,7 +287,7 @@ def add_WorkflowRunServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class WorkflowRunService(object):
+class WorkflowRunService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

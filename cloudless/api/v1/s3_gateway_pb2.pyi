@@ -34,7 +34,7 @@ class ResolveAccessKeyResponse(_message.Message):
     namespace: str
     bucket: str
     read_only: bool
-    def __init__(self, secret_access_key: _Optional[str] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., read_only: bool = ...) -> None: ...
+    def __init__(self, secret_access_key: _Optional[str] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., read_only: _Optional[bool] = ...) -> None: ...
 
 class OpenBucketRequest(_message.Message):
     __slots__ = ("access",)
@@ -68,13 +68,13 @@ class CreateS3BucketRequest(_message.Message):
     PUBLIC_READ_FIELD_NUMBER: _ClassVar[int]
     access: BucketAccess
     public_read: bool
-    def __init__(self, access: _Optional[_Union[BucketAccess, _Mapping]] = ..., public_read: bool = ...) -> None: ...
+    def __init__(self, access: _Optional[_Union[BucketAccess, _Mapping]] = ..., public_read: _Optional[bool] = ...) -> None: ...
 
 class CreateS3BucketResponse(_message.Message):
     __slots__ = ("existed",)
     EXISTED_FIELD_NUMBER: _ClassVar[int]
     existed: bool
-    def __init__(self, existed: bool = ...) -> None: ...
+    def __init__(self, existed: _Optional[bool] = ...) -> None: ...
 
 class ConfigureS3BucketRequest(_message.Message):
     __slots__ = ("access", "field", "spec", "permissions")

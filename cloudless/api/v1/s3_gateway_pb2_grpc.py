@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import s3_gateway_pb2 as cloudless_dot_api_dot_v1_dot_s3__gateway__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class S3GatewayServiceStub(object):
+class S3GatewayServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -72,7 +72,7 @@ class S3GatewayServiceStub(object):
                 _registered_method=True)
 
 
-class S3GatewayServiceServicer(object):
+class S3GatewayServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ResolveAccessKey(self, request, context):
@@ -170,7 +170,7 @@ def add_S3GatewayServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class S3GatewayService(object):
+class S3GatewayService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -43,7 +43,7 @@ class Secret(_message.Message):
     immutable: bool
     expires_at_ms: int
     restored_version: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., version: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[SecretEntry, _Mapping]]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ..., restored_version: _Optional[int] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., version: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[SecretEntry, _Mapping]]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: _Optional[bool] = ..., expires_at_ms: _Optional[int] = ..., restored_version: _Optional[int] = ...) -> None: ...
 
 class AccessToken(_message.Message):
     __slots__ = ("id", "audience", "expires_at_ms", "max_uses", "uses", "revoked", "created_by", "created_at_ms")
@@ -63,7 +63,7 @@ class AccessToken(_message.Message):
     revoked: bool
     created_by: str
     created_at_ms: int
-    def __init__(self, id: _Optional[str] = ..., audience: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., revoked: bool = ..., created_by: _Optional[str] = ..., created_at_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., audience: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., revoked: _Optional[bool] = ..., created_by: _Optional[str] = ..., created_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutSecretRequest(_message.Message):
     __slots__ = ("metadata", "type", "data", "dry_run", "audiences", "immutable", "expires_at_ms", "take_over")
@@ -90,7 +90,7 @@ class PutSecretRequest(_message.Message):
     immutable: bool
     expires_at_ms: int
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., dry_run: bool = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., dry_run: _Optional[bool] = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: _Optional[bool] = ..., expires_at_ms: _Optional[int] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutSecretResponse(_message.Message):
     __slots__ = ("secret", "changed", "removed_audiences")
@@ -123,7 +123,7 @@ class CreateSecretRequest(_message.Message):
     audiences: _containers.RepeatedScalarFieldContainer[str]
     immutable: bool
     expires_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: _Optional[bool] = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
 
 class CreateSecretResponse(_message.Message):
     __slots__ = ("secret",)
@@ -178,7 +178,7 @@ class UpdateSecretRequest(_message.Message):
     expected_revision: int
     set_data: _containers.ScalarMap[str, bytes]
     remove_keys: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., add_audiences: _Optional[_Iterable[str]] = ..., remove_audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ..., expected_revision: _Optional[int] = ..., set_data: _Optional[_Mapping[str, bytes]] = ..., remove_keys: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., add_audiences: _Optional[_Iterable[str]] = ..., remove_audiences: _Optional[_Iterable[str]] = ..., immutable: _Optional[bool] = ..., expires_at_ms: _Optional[int] = ..., expected_revision: _Optional[int] = ..., set_data: _Optional[_Mapping[str, bytes]] = ..., remove_keys: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UpdateSecretResponse(_message.Message):
     __slots__ = ("secret", "changed")
@@ -264,7 +264,7 @@ class RevokeAccessTokenRequest(_message.Message):
     name: str
     token_id: str
     all: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., token_id: _Optional[str] = ..., all: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., token_id: _Optional[str] = ..., all: _Optional[bool] = ...) -> None: ...
 
 class RevokeAccessTokenResponse(_message.Message):
     __slots__ = ("changed",)
@@ -341,7 +341,7 @@ class ListSecretsRequest(_message.Message):
     label_selector: str
     page_size: int
     page_token: str
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., label_selector: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., label_selector: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class ListSecretsResponse(_message.Message):
     __slots__ = ("secrets", "next_page_token", "revision")
@@ -411,19 +411,19 @@ class GetMasterKeyInfoResponse(_message.Message):
     remaining_copies: _containers.RepeatedScalarFieldContainer[str]
     problem: str
     notice: str
-    def __init__(self, master_key: _Optional[int] = ..., source: _Optional[str] = ..., key_id: _Optional[str] = ..., rotated_at_ms: _Optional[int] = ..., rotation_interval_ms: _Optional[int] = ..., secrets: _Optional[int] = ..., versions: _Optional[int] = ..., stale_versions: _Optional[int] = ..., rotating: bool = ..., migrating: bool = ..., unpurged_coordinators: _Optional[_Iterable[str]] = ..., remaining_copies: _Optional[_Iterable[str]] = ..., problem: _Optional[str] = ..., notice: _Optional[str] = ...) -> None: ...
+    def __init__(self, master_key: _Optional[int] = ..., source: _Optional[str] = ..., key_id: _Optional[str] = ..., rotated_at_ms: _Optional[int] = ..., rotation_interval_ms: _Optional[int] = ..., secrets: _Optional[int] = ..., versions: _Optional[int] = ..., stale_versions: _Optional[int] = ..., rotating: _Optional[bool] = ..., migrating: _Optional[bool] = ..., unpurged_coordinators: _Optional[_Iterable[str]] = ..., remaining_copies: _Optional[_Iterable[str]] = ..., problem: _Optional[str] = ..., notice: _Optional[str] = ...) -> None: ...
 
 class MigrateMasterKeyRequest(_message.Message):
     __slots__ = ("delete_backups",)
     DELETE_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     delete_backups: bool
-    def __init__(self, delete_backups: bool = ...) -> None: ...
+    def __init__(self, delete_backups: _Optional[bool] = ...) -> None: ...
 
 class MigrateMasterKeyResponse(_message.Message):
     __slots__ = ("begun",)
     BEGUN_FIELD_NUMBER: _ClassVar[int]
     begun: bool
-    def __init__(self, begun: bool = ...) -> None: ...
+    def __init__(self, begun: _Optional[bool] = ...) -> None: ...
 
 class SecretData(_message.Message):
     __slots__ = ("entries",)

@@ -7,7 +7,7 @@ import warnings
 from cloudless.api.v1 import audit_pb2 as cloudless_dot_api_dot_v1_dot_audit__pb2
 from cloudless.api.v1 import secret_pb2 as cloudless_dot_api_dot_v1_dot_secret__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class SecretServiceStub(object):
+class SecretServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -123,7 +123,7 @@ class SecretServiceStub(object):
                 _registered_method=True)
 
 
-class SecretServiceServicer(object):
+class SecretServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutSecret(self, request, context):
@@ -336,7 +336,7 @@ def add_SecretServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SecretService(object):
+class SecretService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -37,7 +37,7 @@ class ServicePort(_message.Message):
     auto_node_port: bool
     node_address: str
     node_only: bool
-    def __init__(self, name: _Optional[str] = ..., port: _Optional[int] = ..., target_port: _Optional[str] = ..., protocol: _Optional[_Union[_spec_pb2.Protocol, str]] = ..., node_port: _Optional[int] = ..., auto_node_port: bool = ..., node_address: _Optional[str] = ..., node_only: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., port: _Optional[int] = ..., target_port: _Optional[str] = ..., protocol: _Optional[_Union[_spec_pb2.Protocol, str]] = ..., node_port: _Optional[int] = ..., auto_node_port: _Optional[bool] = ..., node_address: _Optional[str] = ..., node_only: _Optional[bool] = ...) -> None: ...
 
 class ServiceBackend(_message.Message):
     __slots__ = ("workload", "selector", "weight", "addresses")
@@ -70,7 +70,7 @@ class AppNetwork(_message.Message):
     namespaces: _containers.RepeatedScalarFieldContainer[str]
     external: bool
     named: bool
-    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., namespaces: _Optional[_Iterable[str]] = ..., external: bool = ..., named: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., namespaces: _Optional[_Iterable[str]] = ..., external: _Optional[bool] = ..., named: _Optional[bool] = ...) -> None: ...
 
 class ServiceInApp(_message.Message):
     __slots__ = ("aliases", "reserved", "networks")
@@ -128,7 +128,7 @@ class ServiceSpec(_message.Message):
     publish_not_ready: bool
     external_name: str
     in_app: ServiceInApp
-    def __init__(self, selector: _Optional[_Mapping[str, str]] = ..., workload: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., headless: bool = ..., allow_from: _Optional[_Iterable[str]] = ..., backends: _Optional[_Iterable[_Union[ServiceBackend, _Mapping]]] = ..., prefer_close: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ...) -> None: ...
+    def __init__(self, selector: _Optional[_Mapping[str, str]] = ..., workload: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., headless: _Optional[bool] = ..., allow_from: _Optional[_Iterable[str]] = ..., backends: _Optional[_Iterable[_Union[ServiceBackend, _Mapping]]] = ..., prefer_close: _Optional[bool] = ..., node_selector: _Optional[_Mapping[str, str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: _Optional[bool] = ..., publish_not_ready: _Optional[bool] = ..., external_name: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
     __slots__ = ("replica_id", "node_id", "zone", "address", "ports", "backend", "hostname", "not_ready", "relayed")
@@ -150,7 +150,7 @@ class ServiceEndpoint(_message.Message):
     hostname: str
     not_ready: bool
     relayed: bool
-    def __init__(self, replica_id: _Optional[str] = ..., node_id: _Optional[str] = ..., zone: _Optional[str] = ..., address: _Optional[str] = ..., ports: _Optional[_Iterable[int]] = ..., backend: _Optional[int] = ..., hostname: _Optional[str] = ..., not_ready: bool = ..., relayed: bool = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., node_id: _Optional[str] = ..., zone: _Optional[str] = ..., address: _Optional[str] = ..., ports: _Optional[_Iterable[int]] = ..., backend: _Optional[int] = ..., hostname: _Optional[str] = ..., not_ready: _Optional[bool] = ..., relayed: _Optional[bool] = ...) -> None: ...
 
 class Service(_message.Message):
     __slots__ = ("metadata", "spec", "virtual_ip", "revision", "created_at_ms", "updated_at_ms", "endpoints", "node_ports", "entrances", "publication", "obstacles")
@@ -201,7 +201,7 @@ class ServiceNode(_message.Message):
     pending: bool
     closed: _containers.ScalarMap[int, str]
     absent: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, node_id: _Optional[str] = ..., pending: bool = ..., closed: _Optional[_Mapping[int, str]] = ..., absent: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., pending: _Optional[bool] = ..., closed: _Optional[_Mapping[int, str]] = ..., absent: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class NodePortReport(_message.Message):
     __slots__ = ("host", "ports")
@@ -300,7 +300,7 @@ class CatalogueService(_message.Message):
     compose_service: str
     in_app: ServiceInApp
     sleep: _sleep_pb2.ServiceSleep
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: bool = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., bound_node_ports: _Optional[_Iterable[int]] = ..., app: _Optional[str] = ..., compose_project: _Optional[str] = ..., compose_service: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ..., sleep: _Optional[_Union[_sleep_pb2.ServiceSleep, _Mapping]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: _Optional[bool] = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: _Optional[bool] = ..., publish_not_ready: _Optional[bool] = ..., external_name: _Optional[str] = ..., bound_node_ports: _Optional[_Iterable[int]] = ..., app: _Optional[str] = ..., compose_project: _Optional[str] = ..., compose_service: _Optional[str] = ..., in_app: _Optional[_Union[ServiceInApp, _Mapping]] = ..., sleep: _Optional[_Union[_sleep_pb2.ServiceSleep, _Mapping]] = ...) -> None: ...
 
 class CatalogueReplica(_message.Message):
     __slots__ = ("id", "namespace", "address", "labels", "ports", "app", "compose_service", "static_addresses")

@@ -41,7 +41,7 @@ class PutServiceAccountRequest(_message.Message):
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ServiceAccountSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ServiceAccountSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutServiceAccountResponse(_message.Message):
     __slots__ = ("serviceaccount", "changed")
@@ -101,7 +101,7 @@ class WatchServiceAccountsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, serviceaccount: _Optional[_Union[ServiceAccount, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, serviceaccount: _Optional[_Union[ServiceAccount, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteServiceAccountRequest(_message.Message):
     __slots__ = ("namespace", "name")

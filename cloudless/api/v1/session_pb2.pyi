@@ -156,7 +156,7 @@ class Catalogue(_message.Message):
     replicas: str
     peers: _containers.RepeatedCompositeFieldContainer[_service_pb2.CatalogueNode]
     peers_full: bool
-    def __init__(self, revision: _Optional[int] = ..., full: bool = ..., more: bool = ..., network: _Optional[str] = ..., services: _Optional[_Iterable[_Union[_service_pb2.CatalogueService, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., isolated: bool = ..., policies: _Optional[_Iterable[_Union[_service_pb2.CataloguePolicy, _Mapping]]] = ..., removed_policies: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., digest: _Optional[bytes] = ..., replicas: _Optional[str] = ..., peers: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., peers_full: bool = ...) -> None: ...
+    def __init__(self, revision: _Optional[int] = ..., full: _Optional[bool] = ..., more: _Optional[bool] = ..., network: _Optional[str] = ..., services: _Optional[_Iterable[_Union[_service_pb2.CatalogueService, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., isolated: _Optional[bool] = ..., policies: _Optional[_Iterable[_Union[_service_pb2.CataloguePolicy, _Mapping]]] = ..., removed_policies: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., digest: _Optional[bytes] = ..., replicas: _Optional[str] = ..., peers: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., peers_full: _Optional[bool] = ...) -> None: ...
 
 class ServiceName(_message.Message):
     __slots__ = ("namespace", "name")
@@ -190,7 +190,7 @@ class NodeEndpoints(_message.Message):
     wanted_nodes: _containers.RepeatedScalarFieldContainer[str]
     wanted_blocks: _containers.RepeatedScalarFieldContainer[int]
     host_networks: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., known: _Optional[bytes] = ..., outside: _Optional[_Iterable[str]] = ..., relays: bool = ..., takes_partial: bool = ..., wanted_nodes: _Optional[_Iterable[str]] = ..., wanted_blocks: _Optional[_Iterable[int]] = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, subnet: _Optional[str] = ..., held: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., known: _Optional[bytes] = ..., outside: _Optional[_Iterable[str]] = ..., relays: _Optional[bool] = ..., takes_partial: _Optional[bool] = ..., wanted_nodes: _Optional[_Iterable[str]] = ..., wanted_blocks: _Optional[_Iterable[int]] = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CallBack(_message.Message):
     __slots__ = ("node_id",)
@@ -212,7 +212,7 @@ class NetworkMap(_message.Message):
     replicas: str
     digest: bytes
     partial: bool
-    def __init__(self, full: bool = ..., peers: _Optional[_Iterable[_Union[NetworkPeer, _Mapping]]] = ..., removed: _Optional[_Iterable[str]] = ..., replicas: _Optional[str] = ..., digest: _Optional[bytes] = ..., partial: bool = ...) -> None: ...
+    def __init__(self, full: _Optional[bool] = ..., peers: _Optional[_Iterable[_Union[NetworkPeer, _Mapping]]] = ..., removed: _Optional[_Iterable[str]] = ..., replicas: _Optional[str] = ..., digest: _Optional[bytes] = ..., partial: _Optional[bool] = ...) -> None: ...
 
 class NetworkPeer(_message.Message):
     __slots__ = ("node_id", "public_key_sha256", "subnets", "endpoints", "nat_addresses", "relays")
@@ -228,7 +228,7 @@ class NetworkPeer(_message.Message):
     endpoints: _containers.RepeatedScalarFieldContainer[str]
     nat_addresses: _containers.RepeatedScalarFieldContainer[str]
     relays: bool
-    def __init__(self, node_id: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., subnets: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., nat_addresses: _Optional[_Iterable[str]] = ..., relays: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., subnets: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., nat_addresses: _Optional[_Iterable[str]] = ..., relays: _Optional[bool] = ...) -> None: ...
 
 class CoordinatorList(_message.Message):
     __slots__ = ("addresses",)
@@ -284,7 +284,7 @@ class Hello(_message.Message):
     signed_lease: bytes
     recovery_copy_index: int
     generation: int
-    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., access: bool = ..., access_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: bool = ..., catalogue_partial: bool = ..., catalogue_peers: _Optional[_Iterable[str]] = ..., call_port: _Optional[int] = ..., signed_lease: _Optional[bytes] = ..., recovery_copy_index: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
+    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: _Optional[bool] = ..., signed_assignments: _Optional[bool] = ..., journal_refused: _Optional[str] = ..., catalogue: _Optional[bool] = ..., ingress: _Optional[bool] = ..., ingress_running: _Optional[bool] = ..., access: _Optional[bool] = ..., access_running: _Optional[bool] = ..., adaptive_heartbeat: _Optional[bool] = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: _Optional[bool] = ..., catalogue_partial: _Optional[bool] = ..., catalogue_peers: _Optional[_Iterable[str]] = ..., call_port: _Optional[int] = ..., signed_lease: _Optional[bytes] = ..., recovery_copy_index: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
     __slots__ = ("coordinator_id", "heartbeat_interval_ms", "wall_clock_ms", "coordinators", "leaderless", "next_heartbeat_ms")
@@ -300,7 +300,7 @@ class Welcome(_message.Message):
     coordinators: _containers.RepeatedScalarFieldContainer[str]
     leaderless: bool
     next_heartbeat_ms: int
-    def __init__(self, coordinator_id: _Optional[str] = ..., heartbeat_interval_ms: _Optional[int] = ..., wall_clock_ms: _Optional[int] = ..., coordinators: _Optional[_Iterable[str]] = ..., leaderless: bool = ..., next_heartbeat_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, coordinator_id: _Optional[str] = ..., heartbeat_interval_ms: _Optional[int] = ..., wall_clock_ms: _Optional[int] = ..., coordinators: _Optional[_Iterable[str]] = ..., leaderless: _Optional[bool] = ..., next_heartbeat_ms: _Optional[int] = ...) -> None: ...
 
 class Heartbeat(_message.Message):
     __slots__ = ("sequence", "usage", "wall_clock_ms", "next_ms")
@@ -330,7 +330,7 @@ class HeartbeatAck(_message.Message):
     storage_gateway: bool
     next_heartbeat_ms: int
     archive_logs: bool
-    def __init__(self, sequence: _Optional[int] = ..., leaderless: bool = ..., authority_step: _Optional[int] = ..., storage: bool = ..., storage_gateway: bool = ..., next_heartbeat_ms: _Optional[int] = ..., archive_logs: bool = ...) -> None: ...
+    def __init__(self, sequence: _Optional[int] = ..., leaderless: _Optional[bool] = ..., authority_step: _Optional[int] = ..., storage: _Optional[bool] = ..., storage_gateway: _Optional[bool] = ..., next_heartbeat_ms: _Optional[int] = ..., archive_logs: _Optional[bool] = ...) -> None: ...
 
 class ReplicaReport(_message.Message):
     __slots__ = ("sequence", "full", "replicas")
@@ -340,7 +340,7 @@ class ReplicaReport(_message.Message):
     sequence: int
     full: bool
     replicas: _containers.RepeatedCompositeFieldContainer[ReplicaObservation]
-    def __init__(self, sequence: _Optional[int] = ..., full: bool = ..., replicas: _Optional[_Iterable[_Union[ReplicaObservation, _Mapping]]] = ...) -> None: ...
+    def __init__(self, sequence: _Optional[int] = ..., full: _Optional[bool] = ..., replicas: _Optional[_Iterable[_Union[ReplicaObservation, _Mapping]]] = ...) -> None: ...
 
 class ReplicaObservation(_message.Message):
     __slots__ = ("replica_id", "status", "gone", "traceparent")
@@ -352,7 +352,7 @@ class ReplicaObservation(_message.Message):
     status: _types_pb2.ReplicaStatus
     gone: bool
     traceparent: str
-    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., gone: bool = ..., traceparent: _Optional[str] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., gone: _Optional[bool] = ..., traceparent: _Optional[str] = ...) -> None: ...
 
 class ReportAck(_message.Message):
     __slots__ = ("sequence",)
@@ -486,7 +486,7 @@ class AssignedVolume(_message.Message):
     share: _types_pb2.VolumeShare
     disk: str
     accepted_index: int
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ..., importing: bool = ..., thin: bool = ..., watched: bool = ..., directory: _Optional[_Union[_types_pb2.VolumeDirectory, _Mapping]] = ..., share: _Optional[_Union[_types_pb2.VolumeShare, _Mapping]] = ..., disk: _Optional[str] = ..., accepted_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: _Optional[bool] = ..., deleted: _Optional[bool] = ..., restoring: _Optional[bool] = ..., importing: _Optional[bool] = ..., thin: _Optional[bool] = ..., watched: _Optional[bool] = ..., directory: _Optional[_Union[_types_pb2.VolumeDirectory, _Mapping]] = ..., share: _Optional[_Union[_types_pb2.VolumeShare, _Mapping]] = ..., disk: _Optional[str] = ..., accepted_index: _Optional[int] = ...) -> None: ...
 
 class VolumeReport(_message.Message):
     __slots__ = ("volumes",)
@@ -518,7 +518,7 @@ class ConfigMapData(_message.Message):
     data: _containers.ScalarMap[str, str]
     binary_data: _containers.ScalarMap[str, str]
     immutable: bool
-    def __init__(self, name: _Optional[str] = ..., data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ..., immutable: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ..., immutable: _Optional[bool] = ...) -> None: ...
 
 class Assignment(_message.Message):
     __slots__ = ("replica_id", "workload", "namespace", "generation", "spec", "stopping", "stop_reason", "signatures", "name", "labels", "volumes", "config_maps", "host_grant", "granted_paths", "more_capabilities", "unsandboxed", "image_digests", "gpus", "stopped_containers", "fails_over")
@@ -576,7 +576,7 @@ class Assignment(_message.Message):
     gpus: _containers.RepeatedCompositeFieldContainer[_types_pb2.GpuAllocation]
     stopped_containers: _containers.RepeatedCompositeFieldContainer[_types_pb2.StoppedContainer]
     fails_over: bool
-    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., unsandboxed: bool = ..., image_digests: _Optional[_Mapping[str, str]] = ..., gpus: _Optional[_Iterable[_Union[_types_pb2.GpuAllocation, _Mapping]]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ..., fails_over: bool = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: _Optional[bool] = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., unsandboxed: _Optional[bool] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., gpus: _Optional[_Iterable[_Union[_types_pb2.GpuAllocation, _Mapping]]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ..., fails_over: _Optional[bool] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
     __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "idle", "listeners", "traffic", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call", "snapshot_files", "item_output")
@@ -660,7 +660,7 @@ class LogsOpen(_message.Message):
     previous: bool
     namespace: str
     from_position: int
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., follow: bool = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ..., timestamps: bool = ..., previous: bool = ..., namespace: _Optional[str] = ..., from_position: _Optional[int] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., follow: _Optional[bool] = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ..., timestamps: _Optional[bool] = ..., previous: _Optional[bool] = ..., namespace: _Optional[str] = ..., from_position: _Optional[int] = ...) -> None: ...
 
 class ItemOutputOpen(_message.Message):
     __slots__ = ("replica_id", "run", "token", "follow", "tail_lines")
@@ -674,7 +674,7 @@ class ItemOutputOpen(_message.Message):
     token: int
     follow: bool
     tail_lines: int
-    def __init__(self, replica_id: _Optional[str] = ..., run: _Optional[int] = ..., token: _Optional[int] = ..., follow: bool = ..., tail_lines: _Optional[int] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., run: _Optional[int] = ..., token: _Optional[int] = ..., follow: _Optional[bool] = ..., tail_lines: _Optional[int] = ...) -> None: ...
 
 class AccessLogOpen(_message.Message):
     __slots__ = ("namespace", "ingress", "follow", "tail_lines", "since_ms")
@@ -688,7 +688,7 @@ class AccessLogOpen(_message.Message):
     follow: bool
     tail_lines: int
     since_ms: int
-    def __init__(self, namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., follow: bool = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., follow: _Optional[bool] = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class PortOpen(_message.Message):
     __slots__ = ("replica_id", "port")
@@ -724,7 +724,7 @@ class CopyOpen(_message.Message):
     import_step: ImportStep
     mirror: MirrorStep
     of_node: bool
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., volume_uid: _Optional[str] = ..., keep_owners: bool = ..., compare: _Optional[_Union[FileComparison, _Mapping]] = ..., import_step: _Optional[_Union[ImportStep, _Mapping]] = ..., mirror: _Optional[_Union[MirrorStep, _Mapping]] = ..., of_node: bool = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: _Optional[bool] = ..., contents: _Optional[bool] = ..., volume: _Optional[str] = ..., volume_uid: _Optional[str] = ..., keep_owners: _Optional[bool] = ..., compare: _Optional[_Union[FileComparison, _Mapping]] = ..., import_step: _Optional[_Union[ImportStep, _Mapping]] = ..., mirror: _Optional[_Union[MirrorStep, _Mapping]] = ..., of_node: _Optional[bool] = ...) -> None: ...
 
 class ImportStep(_message.Message):
     __slots__ = ("action", "replace", "previous", "position", "continues")
@@ -738,7 +738,7 @@ class ImportStep(_message.Message):
     previous: str
     position: str
     continues: bool
-    def __init__(self, action: _Optional[_Union[ImportAction, str]] = ..., replace: bool = ..., previous: _Optional[str] = ..., position: _Optional[str] = ..., continues: bool = ...) -> None: ...
+    def __init__(self, action: _Optional[_Union[ImportAction, str]] = ..., replace: _Optional[bool] = ..., previous: _Optional[str] = ..., position: _Optional[str] = ..., continues: _Optional[bool] = ...) -> None: ...
 
 class ImportState(_message.Message):
     __slots__ = ("importing", "position", "has_files")
@@ -748,7 +748,7 @@ class ImportState(_message.Message):
     importing: bool
     position: str
     has_files: bool
-    def __init__(self, importing: bool = ..., position: _Optional[str] = ..., has_files: bool = ...) -> None: ...
+    def __init__(self, importing: _Optional[bool] = ..., position: _Optional[str] = ..., has_files: _Optional[bool] = ...) -> None: ...
 
 class MirrorStep(_message.Message):
     __slots__ = ("digests", "action", "kept", "left")
@@ -786,7 +786,7 @@ class FileComparison(_message.Message):
     digests: _containers.ScalarMap[str, str]
     deleted: _containers.RepeatedScalarFieldContainer[str]
     whole: bool
-    def __init__(self, workload: _Optional[str] = ..., digests: _Optional[_Mapping[str, str]] = ..., deleted: _Optional[_Iterable[str]] = ..., whole: bool = ...) -> None: ...
+    def __init__(self, workload: _Optional[str] = ..., digests: _Optional[_Mapping[str, str]] = ..., deleted: _Optional[_Iterable[str]] = ..., whole: _Optional[bool] = ...) -> None: ...
 
 class ComparedFiles(_message.Message):
     __slots__ = ("replaced", "kept", "newly_kept", "newly_left", "knows_news")
@@ -800,7 +800,7 @@ class ComparedFiles(_message.Message):
     newly_kept: _containers.RepeatedScalarFieldContainer[str]
     newly_left: _containers.RepeatedScalarFieldContainer[str]
     knows_news: bool
-    def __init__(self, replaced: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ..., newly_kept: _Optional[_Iterable[str]] = ..., newly_left: _Optional[_Iterable[str]] = ..., knows_news: bool = ...) -> None: ...
+    def __init__(self, replaced: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ..., newly_kept: _Optional[_Iterable[str]] = ..., newly_left: _Optional[_Iterable[str]] = ..., knows_news: _Optional[bool] = ...) -> None: ...
 
 class CopyReport(_message.Message):
     __slots__ = ("files", "bytes", "left_out", "left_out_count", "compared", "import_state")
@@ -898,7 +898,7 @@ class UsageOpen(_message.Message):
     interval_ms: int
     image_volumes: bool
     requests: bool
-    def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., image_volumes: bool = ..., requests: bool = ...) -> None: ...
+    def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., image_volumes: _Optional[bool] = ..., requests: _Optional[bool] = ...) -> None: ...
 
 class RequestsInFlight(_message.Message):
     __slots__ = ("millis",)
@@ -949,7 +949,7 @@ class ExecOpen(_message.Message):
     stdin: bool
     size: TerminalSize
     options: ExecOptions
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: bool = ..., stdin: bool = ..., size: _Optional[_Union[TerminalSize, _Mapping]] = ..., options: _Optional[_Union[ExecOptions, _Mapping]] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., tty: _Optional[bool] = ..., stdin: _Optional[bool] = ..., size: _Optional[_Union[TerminalSize, _Mapping]] = ..., options: _Optional[_Union[ExecOptions, _Mapping]] = ...) -> None: ...
 
 class ExecOptions(_message.Message):
     __slots__ = ("command", "user", "working_dir", "env", "detach", "entrypoint", "signal")
@@ -974,7 +974,7 @@ class ExecOptions(_message.Message):
     detach: bool
     entrypoint: bool
     signal: int
-    def __init__(self, command: _Optional[_Iterable[str]] = ..., user: _Optional[str] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Mapping[str, str]] = ..., detach: bool = ..., entrypoint: bool = ..., signal: _Optional[int] = ...) -> None: ...
+    def __init__(self, command: _Optional[_Iterable[str]] = ..., user: _Optional[str] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Mapping[str, str]] = ..., detach: _Optional[bool] = ..., entrypoint: _Optional[bool] = ..., signal: _Optional[int] = ...) -> None: ...
 
 class ImportOpen(_message.Message):
     __slots__ = ("reference",)
@@ -1078,7 +1078,7 @@ class ChannelRequest(_message.Message):
     finding: NetworkFinding
     wanted: BundleRange
     recovery_listing: _recovery_copy_pb2.RecoveryListing
-    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., idle_ms: _Optional[int] = ..., listeners: _Optional[_Union[_ingress_backends_pb2.ReplicaListeners, _Mapping]] = ..., client: _Optional[_Union[_sleep_pb2.RecentClient, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., requests: _Optional[_Union[RequestsInFlight, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
+    def __init__(self, channel_id: _Optional[str] = ..., stdout: _Optional[bytes] = ..., stderr: _Optional[bytes] = ..., log: _Optional[_Union[LogChunk, _Mapping]] = ..., end: _Optional[_Union[ChannelEnd, _Mapping]] = ..., ready: _Optional[_Union[ChannelReady, _Mapping]] = ..., image: _Optional[_Union[ImageInfo, _Mapping]] = ..., pulling: _Optional[_Union[PullProgress, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., copied: _Optional[_Union[CopyReport, _Mapping]] = ..., idle_ms: _Optional[int] = ..., listeners: _Optional[_Union[_ingress_backends_pb2.ReplicaListeners, _Mapping]] = ..., client: _Optional[_Union[_sleep_pb2.RecentClient, _Mapping]] = ..., usage: _Optional[_Union[ContainerUsage, _Mapping]] = ..., usage_sample: _Optional[_Union[_usage_pb2.UsageSample, _Mapping]] = ..., requests: _Optional[_Union[RequestsInFlight, _Mapping]] = ..., received_bytes: _Optional[int] = ..., path: _Optional[_Union[NetworkPath, _Mapping]] = ..., pong: _Optional[_Union[Pong, _Mapping]] = ..., finding: _Optional[_Union[NetworkFinding, _Mapping]] = ..., wanted: _Optional[_Union[BundleRange, _Mapping]] = ..., recovery_listing: _Optional[_Union[_recovery_copy_pb2.RecoveryListing, _Mapping]] = ...) -> None: ...
 
 class ChannelResponse(_message.Message):
     __slots__ = ("stdin", "stdin_closed", "resize", "data", "data_end", "signal", "received_bytes")
@@ -1096,7 +1096,7 @@ class ChannelResponse(_message.Message):
     data_end: bool
     signal: int
     received_bytes: int
-    def __init__(self, stdin: _Optional[bytes] = ..., stdin_closed: bool = ..., resize: _Optional[_Union[TerminalSize, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., signal: _Optional[int] = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, stdin: _Optional[bytes] = ..., stdin_closed: _Optional[bool] = ..., resize: _Optional[_Union[TerminalSize, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., signal: _Optional[int] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class ChannelReady(_message.Message):
     __slots__ = ("log_position", "blob_bytes")
@@ -1130,7 +1130,7 @@ class ImageInfo(_message.Message):
     used_at_ms: int
     pinned: bool
     from_nodes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., pinned: bool = ..., from_nodes: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, reference: _Optional[str] = ..., digest: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_at_ms: _Optional[int] = ..., pinned: _Optional[bool] = ..., from_nodes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PullImageOpen(_message.Message):
     __slots__ = ("reference", "digest", "pull_secrets", "container", "signatures")
@@ -1156,7 +1156,7 @@ class ResolveImageOpen(_message.Message):
     cached: bool
     pull_secrets: PullSecretNames
     check_platform: PlatformCheck
-    def __init__(self, reference: _Optional[str] = ..., cached: bool = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ..., check_platform: _Optional[_Union[PlatformCheck, _Mapping]] = ...) -> None: ...
+    def __init__(self, reference: _Optional[str] = ..., cached: _Optional[bool] = ..., pull_secrets: _Optional[_Union[PullSecretNames, _Mapping]] = ..., check_platform: _Optional[_Union[PlatformCheck, _Mapping]] = ...) -> None: ...
 
 class PlatformCheck(_message.Message):
     __slots__ = ("digest",)
@@ -1351,7 +1351,7 @@ class FetchBlobResponse(_message.Message):
     source: BlobSource
     data: bytes
     data_end: bool
-    def __init__(self, source: _Optional[_Union[BlobSource, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ...) -> None: ...
+    def __init__(self, source: _Optional[_Union[BlobSource, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ...) -> None: ...
 
 class BlobSource(_message.Message):
     __slots__ = ("node_id", "blob_bytes")
@@ -1371,7 +1371,7 @@ class ReachReplicaRequest(_message.Message):
     data: bytes
     data_end: bool
     received_bytes: int
-    def __init__(self, start: _Optional[_Union[ReachReplicaStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, start: _Optional[_Union[ReachReplicaStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class ReachReplicaStart(_message.Message):
     __slots__ = ("namespace", "replica_id", "port", "client_replica_id", "service")
@@ -1397,7 +1397,7 @@ class ReachVolumeCopyRequest(_message.Message):
     data: bytes
     data_end: bool
     received_bytes: int
-    def __init__(self, start: _Optional[_Union[ReachVolumeCopyStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, start: _Optional[_Union[ReachVolumeCopyStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class ReachVolumeCopyStart(_message.Message):
     __slots__ = ("task_id",)
@@ -1415,7 +1415,7 @@ class ReachVolumeCopyResponse(_message.Message):
     data: bytes
     data_end: bool
     received_bytes: int
-    def __init__(self, connected: bool = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, connected: _Optional[bool] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class VolumeRoundOpen(_message.Message):
     __slots__ = ("volume_uid", "round")
@@ -1435,4 +1435,4 @@ class ReachReplicaResponse(_message.Message):
     data: bytes
     data_end: bool
     received_bytes: int
-    def __init__(self, connected: bool = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, connected: _Optional[bool] = ..., data: _Optional[bytes] = ..., data_end: _Optional[bool] = ..., received_bytes: _Optional[int] = ...) -> None: ...

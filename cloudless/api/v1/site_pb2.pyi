@@ -77,7 +77,7 @@ class CheckSiteSessionResponse(_message.Message):
     admitted: bool
     email: str
     groups: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, user: _Optional[str] = ..., admitted: bool = ..., email: _Optional[str] = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, user: _Optional[str] = ..., admitted: _Optional[bool] = ..., email: _Optional[str] = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class EndSiteSessionRequest(_message.Message):
     __slots__ = ("origin", "session")

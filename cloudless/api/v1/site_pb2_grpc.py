@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import site_pb2 as cloudless_dot_api_dot_v1_dot_site__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class SiteServiceStub(object):
+class SiteServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -62,7 +62,7 @@ class SiteServiceStub(object):
                 _registered_method=True)
 
 
-class SiteServiceServicer(object):
+class SiteServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def StartSiteLogin(self, request, context):
@@ -136,7 +136,7 @@ def add_SiteServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SiteService(object):
+class SiteService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

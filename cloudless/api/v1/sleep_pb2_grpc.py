@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import sleep_pb2 as cloudless_dot_api_dot_v1_dot_sleep__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class SleepServiceStub(object):
+class SleepServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -42,7 +42,7 @@ class SleepServiceStub(object):
                 _registered_method=True)
 
 
-class SleepServiceServicer(object):
+class SleepServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetTraffic(self, request, context):
@@ -69,7 +69,7 @@ def add_SleepServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SleepService(object):
+class SleepService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -60,7 +60,7 @@ class ReadSnapshotPathRequest(_message.Message):
     path: str
     exact: bool
     raw: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., path: _Optional[str] = ..., exact: bool = ..., raw: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., path: _Optional[str] = ..., exact: _Optional[bool] = ..., raw: _Optional[bool] = ...) -> None: ...
 
 class ReadSnapshotPathResponse(_message.Message):
     __slots__ = ("data",)

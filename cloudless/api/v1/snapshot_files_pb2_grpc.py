@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import snapshot_files_pb2 as cloudless_dot_api_dot_v1_dot_snapshot__files__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class SnapshotFileServiceStub(object):
+class SnapshotFileServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -47,7 +47,7 @@ class SnapshotFileServiceStub(object):
                 _registered_method=True)
 
 
-class SnapshotFileServiceServicer(object):
+class SnapshotFileServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ListSnapshotFiles(self, request, context):
@@ -86,7 +86,7 @@ def add_SnapshotFileServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SnapshotFileService(object):
+class SnapshotFileService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

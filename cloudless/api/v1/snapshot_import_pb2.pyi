@@ -33,7 +33,7 @@ class ExternalSnapshot(_message.Message):
     files: int
     volume_size_bytes: int
     include_deleted: bool
-    def __init__(self, destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., repository: _Optional[str] = ..., id: _Optional[int] = ..., root: _Optional[str] = ..., volume: _Optional[str] = ..., taken_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., include_deleted: bool = ...) -> None: ...
+    def __init__(self, destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., repository: _Optional[str] = ..., id: _Optional[int] = ..., root: _Optional[str] = ..., volume: _Optional[str] = ..., taken_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., include_deleted: _Optional[bool] = ...) -> None: ...
 
 class ImportVolumeSnapshotRequest(_message.Message):
     __slots__ = ("metadata", "snapshot", "credentials")
@@ -58,7 +58,7 @@ class ImportVolumeSnapshotResponse(_message.Message):
     HAS_CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
     volumesnapshot: _volumesnapshot_pb2.VolumeSnapshot
     has_credentials: bool
-    def __init__(self, volumesnapshot: _Optional[_Union[_volumesnapshot_pb2.VolumeSnapshot, _Mapping]] = ..., has_credentials: bool = ...) -> None: ...
+    def __init__(self, volumesnapshot: _Optional[_Union[_volumesnapshot_pb2.VolumeSnapshot, _Mapping]] = ..., has_credentials: _Optional[bool] = ...) -> None: ...
 
 class ImportVolumeSnapshot(_message.Message):
     __slots__ = ("metadata", "snapshot", "credentials")

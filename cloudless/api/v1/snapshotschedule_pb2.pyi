@@ -44,7 +44,7 @@ class PutSnapshotScheduleRequest(_message.Message):
     spec: SnapshotScheduleSpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[SnapshotScheduleSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[SnapshotScheduleSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class PutSnapshotScheduleResponse(_message.Message):
     __slots__ = ("snapshotschedule", "changed")
@@ -104,7 +104,7 @@ class WatchSnapshotSchedulesResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, snapshotschedule: _Optional[_Union[SnapshotSchedule, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, snapshotschedule: _Optional[_Union[SnapshotSchedule, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteSnapshotScheduleRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -136,7 +136,7 @@ class BeginSnapshotCheck(_message.Message):
     namespace: str
     snapshot: str
     urgent: bool
-    def __init__(self, namespace: _Optional[str] = ..., snapshot: _Optional[str] = ..., urgent: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., snapshot: _Optional[str] = ..., urgent: _Optional[bool] = ...) -> None: ...
 
 class DeleteSnapshotSchedule(_message.Message):
     __slots__ = ("namespace", "name")

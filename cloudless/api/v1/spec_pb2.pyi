@@ -149,7 +149,7 @@ class Resources(_message.Message):
     requests: ResourceAmounts
     limits: ResourceAmounts
     unlimited: bool
-    def __init__(self, requests: _Optional[_Union[ResourceAmounts, _Mapping]] = ..., limits: _Optional[_Union[ResourceAmounts, _Mapping]] = ..., unlimited: bool = ...) -> None: ...
+    def __init__(self, requests: _Optional[_Union[ResourceAmounts, _Mapping]] = ..., limits: _Optional[_Union[ResourceAmounts, _Mapping]] = ..., unlimited: _Optional[bool] = ...) -> None: ...
 
 class EnvVar(_message.Message):
     __slots__ = ("name", "value", "value_from")
@@ -169,7 +169,7 @@ class ConfigMapKeyReference(_message.Message):
     name: str
     key: str
     optional: bool
-    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., optional: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., optional: _Optional[bool] = ...) -> None: ...
 
 class FieldReference(_message.Message):
     __slots__ = ("field_path",)
@@ -207,7 +207,7 @@ class SecretKeyReference(_message.Message):
     name: str
     key: str
     optional: bool
-    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., optional: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., optional: _Optional[bool] = ...) -> None: ...
 
 class EnvReference(_message.Message):
     __slots__ = ("name", "optional")
@@ -215,7 +215,7 @@ class EnvReference(_message.Message):
     OPTIONAL_FIELD_NUMBER: _ClassVar[int]
     name: str
     optional: bool
-    def __init__(self, name: _Optional[str] = ..., optional: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., optional: _Optional[bool] = ...) -> None: ...
 
 class EnvSource(_message.Message):
     __slots__ = ("prefix", "config_map_ref", "secret_ref")
@@ -404,7 +404,7 @@ class SecurityContext(_message.Message):
     supplemental_groups: _containers.RepeatedScalarFieldContainer[str]
     fs_group: int
     allow_unsandboxed: bool
-    def __init__(self, run_as_non_root: bool = ..., run_as_user: _Optional[int] = ..., run_as_group: _Optional[int] = ..., read_only_root_filesystem: bool = ..., capabilities: _Optional[_Union[Capabilities, _Mapping]] = ..., privileged: bool = ..., host_network: bool = ..., seccomp_profile: _Optional[_Union[SecurityProfile, _Mapping]] = ..., app_armor_profile: _Optional[_Union[SecurityProfile, _Mapping]] = ..., runtime_class_name: _Optional[str] = ..., host_pid: bool = ..., host_ipc: bool = ..., se_linux_options: _Optional[_Union[SELinuxOptions, _Mapping]] = ..., sysctls: _Optional[_Iterable[_Union[Sysctl, _Mapping]]] = ..., host_users: bool = ..., user: _Optional[str] = ..., group: _Optional[str] = ..., supplemental_groups: _Optional[_Iterable[str]] = ..., fs_group: _Optional[int] = ..., allow_unsandboxed: bool = ...) -> None: ...
+    def __init__(self, run_as_non_root: _Optional[bool] = ..., run_as_user: _Optional[int] = ..., run_as_group: _Optional[int] = ..., read_only_root_filesystem: _Optional[bool] = ..., capabilities: _Optional[_Union[Capabilities, _Mapping]] = ..., privileged: _Optional[bool] = ..., host_network: _Optional[bool] = ..., seccomp_profile: _Optional[_Union[SecurityProfile, _Mapping]] = ..., app_armor_profile: _Optional[_Union[SecurityProfile, _Mapping]] = ..., runtime_class_name: _Optional[str] = ..., host_pid: _Optional[bool] = ..., host_ipc: _Optional[bool] = ..., se_linux_options: _Optional[_Union[SELinuxOptions, _Mapping]] = ..., sysctls: _Optional[_Iterable[_Union[Sysctl, _Mapping]]] = ..., host_users: _Optional[bool] = ..., user: _Optional[str] = ..., group: _Optional[str] = ..., supplemental_groups: _Optional[_Iterable[str]] = ..., fs_group: _Optional[int] = ..., allow_unsandboxed: _Optional[bool] = ...) -> None: ...
 
 class VolumeMount(_message.Message):
     __slots__ = ("name", "mount_path", "read_only", "sub_path", "sub_path_expr")
@@ -418,7 +418,7 @@ class VolumeMount(_message.Message):
     read_only: bool
     sub_path: str
     sub_path_expr: str
-    def __init__(self, name: _Optional[str] = ..., mount_path: _Optional[str] = ..., read_only: bool = ..., sub_path: _Optional[str] = ..., sub_path_expr: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., mount_path: _Optional[str] = ..., read_only: _Optional[bool] = ..., sub_path: _Optional[str] = ..., sub_path_expr: _Optional[str] = ...) -> None: ...
 
 class EphemeralVolume(_message.Message):
     __slots__ = ("size_limit_bytes", "from_image", "memory", "mode")
@@ -430,7 +430,7 @@ class EphemeralVolume(_message.Message):
     from_image: bool
     memory: bool
     mode: int
-    def __init__(self, size_limit_bytes: _Optional[int] = ..., from_image: bool = ..., memory: bool = ..., mode: _Optional[int] = ...) -> None: ...
+    def __init__(self, size_limit_bytes: _Optional[int] = ..., from_image: _Optional[bool] = ..., memory: _Optional[bool] = ..., mode: _Optional[int] = ...) -> None: ...
 
 class FileItem(_message.Message):
     __slots__ = ("key", "path", "mode")
@@ -467,7 +467,7 @@ class SecretVolume(_message.Message):
     items: _containers.RepeatedCompositeFieldContainer[FileItem]
     default_mode: int
     optional: bool
-    def __init__(self, name: _Optional[str] = ..., items: _Optional[_Iterable[_Union[FileItem, _Mapping]]] = ..., default_mode: _Optional[int] = ..., optional: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., items: _Optional[_Iterable[_Union[FileItem, _Mapping]]] = ..., default_mode: _Optional[int] = ..., optional: _Optional[bool] = ...) -> None: ...
 
 class ConfigMapVolume(_message.Message):
     __slots__ = ("name", "items", "default_mode", "optional")
@@ -479,7 +479,7 @@ class ConfigMapVolume(_message.Message):
     items: _containers.RepeatedCompositeFieldContainer[FileItem]
     default_mode: int
     optional: bool
-    def __init__(self, name: _Optional[str] = ..., items: _Optional[_Iterable[_Union[FileItem, _Mapping]]] = ..., default_mode: _Optional[int] = ..., optional: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., items: _Optional[_Iterable[_Union[FileItem, _Mapping]]] = ..., default_mode: _Optional[int] = ..., optional: _Optional[bool] = ...) -> None: ...
 
 class DownwardFile(_message.Message):
     __slots__ = ("path", "field_ref", "resource_field_ref", "mode")
@@ -532,7 +532,7 @@ class PersistentVolumeSource(_message.Message):
     per_replica: VolumeTemplate
     start_empty: bool
     copy_from: str
-    def __init__(self, name: _Optional[str] = ..., per_replica: _Optional[_Union[VolumeTemplate, _Mapping]] = ..., start_empty: bool = ..., copy_from: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., per_replica: _Optional[_Union[VolumeTemplate, _Mapping]] = ..., start_empty: _Optional[bool] = ..., copy_from: _Optional[str] = ...) -> None: ...
 
 class HostPathVolume(_message.Message):
     __slots__ = ("path", "type")
@@ -588,7 +588,7 @@ class Device(_message.Message):
     count: int
     min_memory_bytes: int
     shared: bool
-    def __init__(self, host_path: _Optional[str] = ..., container_path: _Optional[str] = ..., permissions: _Optional[str] = ..., cdi: _Optional[str] = ..., count: _Optional[int] = ..., min_memory_bytes: _Optional[int] = ..., shared: bool = ...) -> None: ...
+    def __init__(self, host_path: _Optional[str] = ..., container_path: _Optional[str] = ..., permissions: _Optional[str] = ..., cdi: _Optional[str] = ..., count: _Optional[int] = ..., min_memory_bytes: _Optional[int] = ..., shared: _Optional[bool] = ...) -> None: ...
 
 class Container(_message.Message):
     __slots__ = ("name", "image", "process", "command", "args", "working_dir", "env", "ports", "resources", "startup_probe", "liveness_probe", "readiness_probe", "security_context", "image_pull_policy", "module", "volume_mounts", "init", "env_from", "substitution", "health_check", "post_start", "stop_signal", "stdin", "tty", "ulimits", "devices", "sidecar", "pre_stop")
@@ -648,7 +648,7 @@ class Container(_message.Message):
     devices: _containers.RepeatedCompositeFieldContainer[Device]
     sidecar: bool
     pre_stop: _containers.RepeatedCompositeFieldContainer[Hook]
-    def __init__(self, name: _Optional[str] = ..., image: _Optional[str] = ..., process: _Optional[_Iterable[str]] = ..., command: _Optional[_Iterable[str]] = ..., args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[ContainerPort, _Mapping]]] = ..., resources: _Optional[_Union[Resources, _Mapping]] = ..., startup_probe: _Optional[_Union[Probe, _Mapping]] = ..., liveness_probe: _Optional[_Union[Probe, _Mapping]] = ..., readiness_probe: _Optional[_Union[Probe, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., image_pull_policy: _Optional[_Union[ImagePullPolicy, str]] = ..., module: _Optional[str] = ..., volume_mounts: _Optional[_Iterable[_Union[VolumeMount, _Mapping]]] = ..., init: bool = ..., env_from: _Optional[_Iterable[_Union[EnvSource, _Mapping]]] = ..., substitution: _Optional[_Union[Substitution, str]] = ..., health_check: _Optional[_Union[HealthCheck, _Mapping]] = ..., post_start: _Optional[_Iterable[_Union[Hook, _Mapping]]] = ..., stop_signal: _Optional[str] = ..., stdin: bool = ..., tty: bool = ..., ulimits: _Optional[_Iterable[_Union[Ulimit, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[Device, _Mapping]]] = ..., sidecar: bool = ..., pre_stop: _Optional[_Iterable[_Union[Hook, _Mapping]]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., image: _Optional[str] = ..., process: _Optional[_Iterable[str]] = ..., command: _Optional[_Iterable[str]] = ..., args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[ContainerPort, _Mapping]]] = ..., resources: _Optional[_Union[Resources, _Mapping]] = ..., startup_probe: _Optional[_Union[Probe, _Mapping]] = ..., liveness_probe: _Optional[_Union[Probe, _Mapping]] = ..., readiness_probe: _Optional[_Union[Probe, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., image_pull_policy: _Optional[_Union[ImagePullPolicy, str]] = ..., module: _Optional[str] = ..., volume_mounts: _Optional[_Iterable[_Union[VolumeMount, _Mapping]]] = ..., init: _Optional[bool] = ..., env_from: _Optional[_Iterable[_Union[EnvSource, _Mapping]]] = ..., substitution: _Optional[_Union[Substitution, str]] = ..., health_check: _Optional[_Union[HealthCheck, _Mapping]] = ..., post_start: _Optional[_Iterable[_Union[Hook, _Mapping]]] = ..., stop_signal: _Optional[str] = ..., stdin: _Optional[bool] = ..., tty: _Optional[bool] = ..., ulimits: _Optional[_Iterable[_Union[Ulimit, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[Device, _Mapping]]] = ..., sidecar: _Optional[bool] = ..., pre_stop: _Optional[_Iterable[_Union[Hook, _Mapping]]] = ...) -> None: ...
 
 class LabelRequirement(_message.Message):
     __slots__ = ("key", "operator", "values")
@@ -683,7 +683,7 @@ class NodeAffinity(_message.Message):
     match_expressions: _containers.RepeatedCompositeFieldContainer[LabelRequirement]
     required: bool
     weight: int
-    def __init__(self, match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ..., required: bool = ..., weight: _Optional[int] = ...) -> None: ...
+    def __init__(self, match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ..., required: _Optional[bool] = ..., weight: _Optional[int] = ...) -> None: ...
 
 class Toleration(_message.Message):
     __slots__ = ("key", "operator", "value", "effect")
@@ -718,7 +718,7 @@ class Affinity(_message.Message):
     required: bool
     weight: int
     match_expressions: _containers.RepeatedCompositeFieldContainer[LabelRequirement]
-    def __init__(self, workload: _Optional[str] = ..., match_labels: _Optional[_Mapping[str, str]] = ..., topology_key: _Optional[str] = ..., required: bool = ..., weight: _Optional[int] = ..., match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ...) -> None: ...
+    def __init__(self, workload: _Optional[str] = ..., match_labels: _Optional[_Mapping[str, str]] = ..., topology_key: _Optional[str] = ..., required: _Optional[bool] = ..., weight: _Optional[int] = ..., match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ...) -> None: ...
 
 class AntiAffinity(_message.Message):
     __slots__ = ("workload", "topology_key", "required", "match_labels", "weight", "match_expressions")
@@ -741,7 +741,7 @@ class AntiAffinity(_message.Message):
     match_labels: _containers.ScalarMap[str, str]
     weight: int
     match_expressions: _containers.RepeatedCompositeFieldContainer[LabelRequirement]
-    def __init__(self, workload: _Optional[str] = ..., topology_key: _Optional[str] = ..., required: bool = ..., match_labels: _Optional[_Mapping[str, str]] = ..., weight: _Optional[int] = ..., match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ...) -> None: ...
+    def __init__(self, workload: _Optional[str] = ..., topology_key: _Optional[str] = ..., required: _Optional[bool] = ..., match_labels: _Optional[_Mapping[str, str]] = ..., weight: _Optional[int] = ..., match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ...) -> None: ...
 
 class SpreadConstraint(_message.Message):
     __slots__ = ("topology_key", "max_skew", "required")
@@ -751,7 +751,7 @@ class SpreadConstraint(_message.Message):
     topology_key: str
     max_skew: int
     required: bool
-    def __init__(self, topology_key: _Optional[str] = ..., max_skew: _Optional[int] = ..., required: bool = ...) -> None: ...
+    def __init__(self, topology_key: _Optional[str] = ..., max_skew: _Optional[int] = ..., required: _Optional[bool] = ...) -> None: ...
 
 class Placement(_message.Message):
     __slots__ = ("regions", "zones", "required", "node_selector", "tolerations", "anti_affinity", "spread", "affinity", "require_limits", "node_affinity")
@@ -782,7 +782,7 @@ class Placement(_message.Message):
     affinity: _containers.RepeatedCompositeFieldContainer[Affinity]
     require_limits: bool
     node_affinity: _containers.RepeatedCompositeFieldContainer[NodeAffinity]
-    def __init__(self, regions: _Optional[_Iterable[str]] = ..., zones: _Optional[_Iterable[str]] = ..., required: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., tolerations: _Optional[_Iterable[_Union[Toleration, _Mapping]]] = ..., anti_affinity: _Optional[_Iterable[_Union[AntiAffinity, _Mapping]]] = ..., spread: _Optional[_Iterable[_Union[SpreadConstraint, _Mapping]]] = ..., affinity: _Optional[_Iterable[_Union[Affinity, _Mapping]]] = ..., require_limits: bool = ..., node_affinity: _Optional[_Iterable[_Union[NodeAffinity, _Mapping]]] = ...) -> None: ...
+    def __init__(self, regions: _Optional[_Iterable[str]] = ..., zones: _Optional[_Iterable[str]] = ..., required: _Optional[bool] = ..., node_selector: _Optional[_Mapping[str, str]] = ..., tolerations: _Optional[_Iterable[_Union[Toleration, _Mapping]]] = ..., anti_affinity: _Optional[_Iterable[_Union[AntiAffinity, _Mapping]]] = ..., spread: _Optional[_Iterable[_Union[SpreadConstraint, _Mapping]]] = ..., affinity: _Optional[_Iterable[_Union[Affinity, _Mapping]]] = ..., require_limits: _Optional[bool] = ..., node_affinity: _Optional[_Iterable[_Union[NodeAffinity, _Mapping]]] = ...) -> None: ...
 
 class Backoff(_message.Message):
     __slots__ = ("initial_ms", "max_ms", "reset_ms")
@@ -804,7 +804,7 @@ class RestartPolicy(_message.Message):
     max_retries: int
     backoff: Backoff
     keep_finished: bool
-    def __init__(self, policy: _Optional[_Union[RestartPolicyKind, str]] = ..., max_retries: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., keep_finished: bool = ...) -> None: ...
+    def __init__(self, policy: _Optional[_Union[RestartPolicyKind, str]] = ..., max_retries: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., keep_finished: _Optional[bool] = ...) -> None: ...
 
 class CanaryStep(_message.Message):
     __slots__ = ("weight", "pause_ms")
@@ -842,7 +842,7 @@ class Rollout(_message.Message):
     canary: Canary
     restart_on_secret_change: bool
     on_delete: bool
-    def __init__(self, strategy: _Optional[_Union[RolloutStrategy, str]] = ..., max_surge: _Optional[int] = ..., max_unavailable: _Optional[int] = ..., min_available: _Optional[int] = ..., min_ready_ms: _Optional[int] = ..., progress_deadline_ms: _Optional[int] = ..., auto_rollback: bool = ..., canary: _Optional[_Union[Canary, _Mapping]] = ..., restart_on_secret_change: bool = ..., on_delete: bool = ...) -> None: ...
+    def __init__(self, strategy: _Optional[_Union[RolloutStrategy, str]] = ..., max_surge: _Optional[int] = ..., max_unavailable: _Optional[int] = ..., min_available: _Optional[int] = ..., min_ready_ms: _Optional[int] = ..., progress_deadline_ms: _Optional[int] = ..., auto_rollback: _Optional[bool] = ..., canary: _Optional[_Union[Canary, _Mapping]] = ..., restart_on_secret_change: _Optional[bool] = ..., on_delete: _Optional[bool] = ...) -> None: ...
 
 class Disruption(_message.Message):
     __slots__ = ("offline_grace_ms", "on_reconnect", "lease_duration_ms")
@@ -886,7 +886,7 @@ class Schedule(_message.Message):
     missed: MissedRuns
     history: int
     suspend: bool
-    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[MissedRuns, str]] = ..., history: _Optional[int] = ..., suspend: bool = ...) -> None: ...
+    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[MissedRuns, str]] = ..., history: _Optional[int] = ..., suspend: _Optional[bool] = ...) -> None: ...
 
 class Completion(_message.Message):
     __slots__ = ("parallelism", "completions", "ttl_after_finished_ms", "active_deadline_ms", "indexed", "max_retries_per_index", "max_failed_indexes")
@@ -904,7 +904,7 @@ class Completion(_message.Message):
     indexed: bool
     max_retries_per_index: int
     max_failed_indexes: int
-    def __init__(self, parallelism: _Optional[int] = ..., completions: _Optional[int] = ..., ttl_after_finished_ms: _Optional[int] = ..., active_deadline_ms: _Optional[int] = ..., indexed: bool = ..., max_retries_per_index: _Optional[int] = ..., max_failed_indexes: _Optional[int] = ...) -> None: ...
+    def __init__(self, parallelism: _Optional[int] = ..., completions: _Optional[int] = ..., ttl_after_finished_ms: _Optional[int] = ..., active_deadline_ms: _Optional[int] = ..., indexed: _Optional[bool] = ..., max_retries_per_index: _Optional[int] = ..., max_failed_indexes: _Optional[int] = ...) -> None: ...
 
 class SecretReference(_message.Message):
     __slots__ = ("name",)
@@ -938,7 +938,7 @@ class Dependency(_message.Message):
     workload: str
     condition: DependencyCondition
     optional: bool
-    def __init__(self, workload: _Optional[str] = ..., condition: _Optional[_Union[DependencyCondition, str]] = ..., optional: bool = ...) -> None: ...
+    def __init__(self, workload: _Optional[str] = ..., condition: _Optional[_Union[DependencyCondition, str]] = ..., optional: _Optional[bool] = ...) -> None: ...
 
 class Ordinals(_message.Message):
     __slots__ = ("start", "parallel", "partition")
@@ -948,7 +948,7 @@ class Ordinals(_message.Message):
     start: int
     parallel: bool
     partition: int
-    def __init__(self, start: _Optional[int] = ..., parallel: bool = ..., partition: _Optional[int] = ...) -> None: ...
+    def __init__(self, start: _Optional[int] = ..., parallel: _Optional[bool] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class HostAlias(_message.Message):
     __slots__ = ("ip", "hostnames")
@@ -968,7 +968,7 @@ class DnsConfig(_message.Message):
     searches: _containers.RepeatedScalarFieldContainer[str]
     options: _containers.RepeatedScalarFieldContainer[str]
     replace: bool
-    def __init__(self, nameservers: _Optional[_Iterable[str]] = ..., searches: _Optional[_Iterable[str]] = ..., options: _Optional[_Iterable[str]] = ..., replace: bool = ...) -> None: ...
+    def __init__(self, nameservers: _Optional[_Iterable[str]] = ..., searches: _Optional[_Iterable[str]] = ..., options: _Optional[_Iterable[str]] = ..., replace: _Optional[bool] = ...) -> None: ...
 
 class WorkloadSpec(_message.Message):
     __slots__ = ("type", "replicas", "priority", "containers", "placement", "restart_policy", "rollout", "disruption", "termination", "security_context", "schedule", "completion", "volumes", "image_pull_secrets", "egress", "shm_size_bytes", "init_containers", "ordinals", "depends_on", "replica_labels", "replica_annotations", "hostname", "subdomain", "domainname", "host_aliases", "dns", "service_account", "bucket", "step", "share_process_namespace", "batch")
@@ -1048,7 +1048,7 @@ class WorkloadSpec(_message.Message):
     step: StepAttempt
     share_process_namespace: bool
     batch: BatchWorker
-    def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ..., init_containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., ordinals: _Optional[_Union[Ordinals, _Mapping]] = ..., depends_on: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., replica_labels: _Optional[_Mapping[str, str]] = ..., replica_annotations: _Optional[_Mapping[str, str]] = ..., hostname: _Optional[str] = ..., subdomain: _Optional[str] = ..., domainname: _Optional[str] = ..., host_aliases: _Optional[_Iterable[_Union[HostAlias, _Mapping]]] = ..., dns: _Optional[_Union[DnsConfig, _Mapping]] = ..., service_account: _Optional[str] = ..., bucket: _Optional[_Union[BucketUse, _Mapping]] = ..., step: _Optional[_Union[StepAttempt, _Mapping]] = ..., share_process_namespace: bool = ..., batch: _Optional[_Union[BatchWorker, _Mapping]] = ...) -> None: ...
+    def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ..., init_containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., ordinals: _Optional[_Union[Ordinals, _Mapping]] = ..., depends_on: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., replica_labels: _Optional[_Mapping[str, str]] = ..., replica_annotations: _Optional[_Mapping[str, str]] = ..., hostname: _Optional[str] = ..., subdomain: _Optional[str] = ..., domainname: _Optional[str] = ..., host_aliases: _Optional[_Iterable[_Union[HostAlias, _Mapping]]] = ..., dns: _Optional[_Union[DnsConfig, _Mapping]] = ..., service_account: _Optional[str] = ..., bucket: _Optional[_Union[BucketUse, _Mapping]] = ..., step: _Optional[_Union[StepAttempt, _Mapping]] = ..., share_process_namespace: _Optional[bool] = ..., batch: _Optional[_Union[BatchWorker, _Mapping]] = ...) -> None: ...
 
 class BatchCommand(_message.Message):
     __slots__ = ("command", "env", "cpu_millis", "memory_bytes", "slots", "timeout_ms", "at_most_once", "files", "packages", "programs", "directory", "home", "form", "columns", "scratch_bytes")
@@ -1103,7 +1103,7 @@ class BatchCommand(_message.Message):
     form: str
     columns: _containers.RepeatedScalarFieldContainer[str]
     scratch_bytes: int
-    def __init__(self, command: _Optional[_Iterable[str]] = ..., env: _Optional[_Mapping[str, str]] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., slots: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., at_most_once: bool = ..., files: _Optional[str] = ..., packages: _Optional[_Mapping[str, str]] = ..., programs: _Optional[_Mapping[str, str]] = ..., directory: _Optional[str] = ..., home: _Optional[str] = ..., form: _Optional[str] = ..., columns: _Optional[_Iterable[str]] = ..., scratch_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, command: _Optional[_Iterable[str]] = ..., env: _Optional[_Mapping[str, str]] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., slots: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., at_most_once: _Optional[bool] = ..., files: _Optional[str] = ..., packages: _Optional[_Mapping[str, str]] = ..., programs: _Optional[_Mapping[str, str]] = ..., directory: _Optional[str] = ..., home: _Optional[str] = ..., form: _Optional[str] = ..., columns: _Optional[_Iterable[str]] = ..., scratch_bytes: _Optional[int] = ...) -> None: ...
 
 class BatchWorker(_message.Message):
     __slots__ = ("workflow", "version", "step", "each")
@@ -1139,7 +1139,7 @@ class StepAttempt(_message.Message):
     verbatim: _containers.RepeatedScalarFieldContainer[str]
     downloads: bool
     redact: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, run: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., key: _Optional[str] = ..., has_input: bool = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., verbatim: _Optional[_Iterable[str]] = ..., downloads: bool = ..., redact: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, run: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., key: _Optional[str] = ..., has_input: _Optional[bool] = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., verbatim: _Optional[_Iterable[str]] = ..., downloads: _Optional[bool] = ..., redact: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class BucketUse(_message.Message):
     __slots__ = ("name", "read_only")
@@ -1147,7 +1147,7 @@ class BucketUse(_message.Message):
     READ_ONLY_FIELD_NUMBER: _ClassVar[int]
     name: str
     read_only: bool
-    def __init__(self, name: _Optional[str] = ..., read_only: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., read_only: _Optional[bool] = ...) -> None: ...
 
 class Metadata(_message.Message):
     __slots__ = ("name", "namespace", "labels", "annotations")

@@ -26,7 +26,7 @@ class GetStepLogsRequest(_message.Message):
     container: str
     follow: bool
     tail_lines: int
-    def __init__(self, namespace: _Optional[str] = ..., run: _Optional[int] = ..., step: _Optional[str] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., container: _Optional[str] = ..., follow: bool = ..., tail_lines: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run: _Optional[int] = ..., step: _Optional[str] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., container: _Optional[str] = ..., follow: _Optional[bool] = ..., tail_lines: _Optional[int] = ...) -> None: ...
 
 class GetStepLogsResponse(_message.Message):
     __slots__ = ("data", "token", "attempt", "note")
@@ -46,7 +46,7 @@ class GetStepInputRequest(_message.Message):
     CHECK_ONLY_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     check_only: bool
-    def __init__(self, replica_id: _Optional[str] = ..., check_only: bool = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., check_only: _Optional[bool] = ...) -> None: ...
 
 class GetStepInputResponse(_message.Message):
     __slots__ = ("input", "files")
@@ -81,7 +81,7 @@ class ReportStepResultRequest(_message.Message):
     files: int
     output_stored: bool
     output_items: int
-    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., output: _Optional[str] = ..., problem: _Optional[str] = ..., problem_message: _Optional[str] = ..., files: _Optional[int] = ..., output_stored: bool = ..., output_items: _Optional[int] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., output: _Optional[str] = ..., problem: _Optional[str] = ..., problem_message: _Optional[str] = ..., files: _Optional[int] = ..., output_stored: _Optional[bool] = ..., output_items: _Optional[int] = ...) -> None: ...
 
 class ReportStepResultResponse(_message.Message):
     __slots__ = ()

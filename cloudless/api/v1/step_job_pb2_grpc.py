@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import step_job_pb2 as cloudless_dot_api_dot_v1_dot_step__job__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class StepJobServiceStub(object):
+class StepJobServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -57,7 +57,7 @@ class StepJobServiceStub(object):
                 _registered_method=True)
 
 
-class StepJobServiceServicer(object):
+class StepJobServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetStepLogs(self, request, context):
@@ -119,7 +119,7 @@ def add_StepJobServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class StepJobService(object):
+class StepJobService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

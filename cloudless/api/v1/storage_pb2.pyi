@@ -61,7 +61,7 @@ class StorageMap(_message.Message):
     clients: _containers.RepeatedCompositeFieldContainer[StorageClient]
     full: bool
     removed: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, holders: _Optional[_Iterable[_Union[StorageHolder, _Mapping]]] = ..., clients: _Optional[_Iterable[_Union[StorageClient, _Mapping]]] = ..., full: bool = ..., removed: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, holders: _Optional[_Iterable[_Union[StorageHolder, _Mapping]]] = ..., clients: _Optional[_Iterable[_Union[StorageClient, _Mapping]]] = ..., full: _Optional[bool] = ..., removed: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StorageHolder(_message.Message):
     __slots__ = ("node_id", "zone", "machine", "addresses", "online", "gone", "draining", "refusing", "stable", "metered", "capacity_bytes", "used_bytes")
@@ -89,7 +89,7 @@ class StorageHolder(_message.Message):
     metered: bool
     capacity_bytes: int
     used_bytes: int
-    def __init__(self, node_id: _Optional[str] = ..., zone: _Optional[str] = ..., machine: _Optional[str] = ..., addresses: _Optional[_Iterable[str]] = ..., online: bool = ..., gone: bool = ..., draining: bool = ..., refusing: _Optional[str] = ..., stable: bool = ..., metered: bool = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., zone: _Optional[str] = ..., machine: _Optional[str] = ..., addresses: _Optional[_Iterable[str]] = ..., online: _Optional[bool] = ..., gone: _Optional[bool] = ..., draining: _Optional[bool] = ..., refusing: _Optional[str] = ..., stable: _Optional[bool] = ..., metered: _Optional[bool] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ...) -> None: ...
 
 class StorageClient(_message.Message):
     __slots__ = ("node_id", "public_key_sha256")
@@ -133,7 +133,7 @@ class StorageNode(_message.Message):
     offline_since_ms: int
     disk_index: int
     revision: int
-    def __init__(self, node_id: _Optional[str] = ..., disk_id: _Optional[str] = ..., machine: _Optional[str] = ..., addresses: _Optional[_Iterable[str]] = ..., s3_endpoints: _Optional[_Iterable[str]] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., refusing: _Optional[str] = ..., unreached: _Optional[_Iterable[str]] = ..., reached: _Optional[_Iterable[str]] = ..., coordinator_id: _Optional[str] = ..., unreachable: bool = ..., gone: bool = ..., offline_since_ms: _Optional[int] = ..., disk_index: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., disk_id: _Optional[str] = ..., machine: _Optional[str] = ..., addresses: _Optional[_Iterable[str]] = ..., s3_endpoints: _Optional[_Iterable[str]] = ..., capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., refusing: _Optional[str] = ..., unreached: _Optional[_Iterable[str]] = ..., reached: _Optional[_Iterable[str]] = ..., coordinator_id: _Optional[str] = ..., unreachable: _Optional[bool] = ..., gone: _Optional[bool] = ..., offline_since_ms: _Optional[int] = ..., disk_index: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ReportStorageNode(_message.Message):
     __slots__ = ("node",)
@@ -153,7 +153,7 @@ class MarkStorageNode(_message.Message):
     disconnected: bool
     unreachable: bool
     gone: bool
-    def __init__(self, node_id: _Optional[str] = ..., revision: _Optional[int] = ..., disconnected: bool = ..., unreachable: bool = ..., gone: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., revision: _Optional[int] = ..., disconnected: _Optional[bool] = ..., unreachable: _Optional[bool] = ..., gone: _Optional[bool] = ...) -> None: ...
 
 class RemoveStorageNode(_message.Message):
     __slots__ = ("node_id", "revision")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import storage_pb2 as cloudless_dot_api_dot_v1_dot_storage__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class StorageServiceStub(object):
+class StorageServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -42,7 +42,7 @@ class StorageServiceStub(object):
                 _registered_method=True)
 
 
-class StorageServiceServicer(object):
+class StorageServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ConnectStorage(self, request_iterator, context):
@@ -68,7 +68,7 @@ def add_StorageServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class StorageService(object):
+class StorageService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

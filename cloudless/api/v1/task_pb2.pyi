@@ -58,7 +58,7 @@ class HumanTask(_message.Message):
     schema_json: str
     headers: _containers.ScalarMap[str, str]
     process: HumanTaskProcess
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., key: _Optional[str] = ..., workflow: _Optional[str] = ..., step: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., created_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., title: _Optional[str] = ..., version: _Optional[int] = ..., may_complete: bool = ..., may_release: bool = ..., undelivered: _Optional[str] = ..., input_json: _Optional[str] = ..., schema_json: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., process: _Optional[_Union[HumanTaskProcess, _Mapping]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., key: _Optional[str] = ..., workflow: _Optional[str] = ..., step: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., created_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., title: _Optional[str] = ..., version: _Optional[int] = ..., may_complete: _Optional[bool] = ..., may_release: _Optional[bool] = ..., undelivered: _Optional[str] = ..., input_json: _Optional[str] = ..., schema_json: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., process: _Optional[_Union[HumanTaskProcess, _Mapping]] = ...) -> None: ...
 
 class HumanTaskProcess(_message.Message):
     __slots__ = ("id", "name", "generation", "form")
@@ -92,7 +92,7 @@ class ListHumanTasksRequest(_message.Message):
     page_token: str
     with_process: bool
     undelivered: bool
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., run_id: _Optional[int] = ..., mine: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_process: bool = ..., undelivered: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., workflow: _Optional[str] = ..., run_id: _Optional[int] = ..., mine: _Optional[bool] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_process: _Optional[bool] = ..., undelivered: _Optional[bool] = ...) -> None: ...
 
 class ListHumanTasksResponse(_message.Message):
     __slots__ = ("tasks", "next_page_token")
@@ -116,7 +116,7 @@ class GetHumanTaskRequest(_message.Message):
     step: str
     key: str
     with_process: bool
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., with_process: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., with_process: _Optional[bool] = ...) -> None: ...
 
 class GetHumanTaskResponse(_message.Message):
     __slots__ = ("task",)
@@ -142,7 +142,7 @@ class ClaimHumanTaskRequest(_message.Message):
     assignee: str
     force: bool
     as_backend: bool
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., assignee: _Optional[str] = ..., force: bool = ..., as_backend: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., assignee: _Optional[str] = ..., force: _Optional[bool] = ..., as_backend: _Optional[bool] = ...) -> None: ...
 
 class ClaimHumanTaskResponse(_message.Message):
     __slots__ = ("task",)
@@ -164,7 +164,7 @@ class ReleaseHumanTaskRequest(_message.Message):
     step: str
     key: str
     as_backend: bool
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., as_backend: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., as_backend: _Optional[bool] = ...) -> None: ...
 
 class ReleaseHumanTaskResponse(_message.Message):
     __slots__ = ("task",)
@@ -192,7 +192,7 @@ class CompleteHumanTaskRequest(_message.Message):
     comment: str
     ignore_form: bool
     as_backend: bool
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., output_json: _Optional[str] = ..., comment: _Optional[str] = ..., ignore_form: bool = ..., as_backend: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., output_json: _Optional[str] = ..., comment: _Optional[str] = ..., ignore_form: _Optional[bool] = ..., as_backend: _Optional[bool] = ...) -> None: ...
 
 class CompleteHumanTaskResponse(_message.Message):
     __slots__ = ("step", "phase")
@@ -218,7 +218,7 @@ class DecideHumanTaskRequest(_message.Message):
     key: str
     approved: bool
     comment: str
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., approved: bool = ..., comment: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., approved: _Optional[bool] = ..., comment: _Optional[str] = ...) -> None: ...
 
 class DecideHumanTaskResponse(_message.Message):
     __slots__ = ("step", "phase")
@@ -355,7 +355,7 @@ class FailTaskRequest(_message.Message):
     delay_ms: int
     payload_json: str
     variables_json: str
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[_Union[TaskAttempt, _Mapping]] = ..., code: _Optional[str] = ..., message: _Optional[str] = ..., business: bool = ..., retries: _Optional[int] = ..., delay_ms: _Optional[int] = ..., payload_json: _Optional[str] = ..., variables_json: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[_Union[TaskAttempt, _Mapping]] = ..., code: _Optional[str] = ..., message: _Optional[str] = ..., business: _Optional[bool] = ..., retries: _Optional[int] = ..., delay_ms: _Optional[int] = ..., payload_json: _Optional[str] = ..., variables_json: _Optional[str] = ...) -> None: ...
 
 class FailTaskResponse(_message.Message):
     __slots__ = ()

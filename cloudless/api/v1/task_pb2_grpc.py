@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import task_pb2 as cloudless_dot_api_dot_v1_dot_task__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class HumanTaskServiceStub(object):
+class HumanTaskServiceStub:
     """Only a task's assignee and candidates may act on it, and they need only the tasks role. Any operator may act on a
     task that names nobody. Viewers see every task; the tasks role sees only those that name the caller.
     """
@@ -69,7 +69,7 @@ class HumanTaskServiceStub(object):
                 _registered_method=True)
 
 
-class HumanTaskServiceServicer(object):
+class HumanTaskServiceServicer:
     """Only a task's assignee and candidates may act on it, and they need only the tasks role. Any operator may act on a
     task that names nobody. Viewers see every task; the tasks role sees only those that name the caller.
     """
@@ -156,7 +156,7 @@ def add_HumanTaskServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class HumanTaskService(object):
+class HumanTaskService:
     """Only a task's assignee and candidates may act on it, and they need only the tasks role. Any operator may act on a
     task that names nobody. Viewers see every task; the tasks role sees only those that name the caller.
     """
@@ -324,7 +324,7 @@ class HumanTaskService(object):
             _registered_method=True)
 
 
-class WorkerServiceStub(object):
+class WorkerServiceStub:
     """For programs that do `worker` steps. Steps run at least once, and the first result counts.
     """
 
@@ -356,7 +356,7 @@ class WorkerServiceStub(object):
                 _registered_method=True)
 
 
-class WorkerServiceServicer(object):
+class WorkerServiceServicer:
     """For programs that do `worker` steps. Steps run at least once, and the first result counts.
     """
 
@@ -419,7 +419,7 @@ def add_WorkerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class WorkerService(object):
+class WorkerService:
     """For programs that do `worker` steps. Steps run at least once, and the first result counts.
     """
 

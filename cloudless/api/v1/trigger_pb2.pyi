@@ -28,7 +28,7 @@ class WorkflowTriggers(_message.Message):
     skip_reason: str
     active_runs: int
     queued_runs: int
-    def __init__(self, paused: bool = ..., paused_by: _Optional[str] = ..., suspended: bool = ..., next_due_ms: _Optional[int] = ..., last_due_ms: _Optional[int] = ..., skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., active_runs: _Optional[int] = ..., queued_runs: _Optional[int] = ...) -> None: ...
+    def __init__(self, paused: _Optional[bool] = ..., paused_by: _Optional[str] = ..., suspended: _Optional[bool] = ..., next_due_ms: _Optional[int] = ..., last_due_ms: _Optional[int] = ..., skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., active_runs: _Optional[int] = ..., queued_runs: _Optional[int] = ...) -> None: ...
 
 class GetTriggersRequest(_message.Message):
     __slots__ = ("namespace", "workflow")
@@ -72,7 +72,7 @@ class Pipeline(_message.Message):
     warned_checks: _containers.RepeatedScalarFieldContainer[str]
     pool_waits: _containers.RepeatedCompositeFieldContainer[PoolWait]
     source: _workflow_source_pb2.WorkflowSource
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., scheduled: bool = ..., failed_run: _Optional[int] = ..., error_code: _Optional[str] = ..., blocking_run: _Optional[int] = ..., blocking_since_ms: _Optional[int] = ..., delayed_since_ms: _Optional[int] = ..., stale_datasets: _Optional[_Iterable[str]] = ..., triggered: bool = ..., warned_checks: _Optional[_Iterable[str]] = ..., pool_waits: _Optional[_Iterable[_Union[PoolWait, _Mapping]]] = ..., source: _Optional[_Union[_workflow_source_pb2.WorkflowSource, _Mapping]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., scheduled: _Optional[bool] = ..., failed_run: _Optional[int] = ..., error_code: _Optional[str] = ..., blocking_run: _Optional[int] = ..., blocking_since_ms: _Optional[int] = ..., delayed_since_ms: _Optional[int] = ..., stale_datasets: _Optional[_Iterable[str]] = ..., triggered: _Optional[bool] = ..., warned_checks: _Optional[_Iterable[str]] = ..., pool_waits: _Optional[_Iterable[_Union[PoolWait, _Mapping]]] = ..., source: _Optional[_Union[_workflow_source_pb2.WorkflowSource, _Mapping]] = ...) -> None: ...
 
 class PoolWait(_message.Message):
     __slots__ = ("pool", "run", "since_ms")
@@ -94,7 +94,7 @@ class ListPipelinesRequest(_message.Message):
     all_namespaces: bool
     page_size: int
     page_token: str
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class ListPipelinesResponse(_message.Message):
     __slots__ = ("pipelines", "next_page_token")
@@ -118,7 +118,7 @@ class PauseWorkflowResponse(_message.Message):
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     triggers: WorkflowTriggers
     changed: bool
-    def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ..., changed: bool = ...) -> None: ...
+    def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ..., changed: _Optional[bool] = ...) -> None: ...
 
 class ResumeWorkflowRequest(_message.Message):
     __slots__ = ("namespace", "workflow")
@@ -134,7 +134,7 @@ class ResumeWorkflowResponse(_message.Message):
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     triggers: WorkflowTriggers
     changed: bool
-    def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ..., changed: bool = ...) -> None: ...
+    def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ..., changed: _Optional[bool] = ...) -> None: ...
 
 class Backfill(_message.Message):
     __slots__ = ("namespace", "workflow", "id", "state", "from_ms", "to_ms", "next_ms", "reprocess", "max_active_runs", "total", "started", "skipped", "active", "failed", "actor", "created_ms", "message")
@@ -192,7 +192,7 @@ class CreateBackfillRequest(_message.Message):
     max_active_runs: int
     input_json: str
     dry_run: bool
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., reprocess: _Optional[str] = ..., max_active_runs: _Optional[int] = ..., input_json: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., reprocess: _Optional[str] = ..., max_active_runs: _Optional[int] = ..., input_json: _Optional[str] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class CreateBackfillResponse(_message.Message):
     __slots__ = ("backfill", "dates_ms", "logical_dates_ms")
@@ -242,7 +242,7 @@ class MessageReceiver(_message.Message):
     workflow: str
     run: int
     started: bool
-    def __init__(self, workflow: _Optional[str] = ..., run: _Optional[int] = ..., started: bool = ...) -> None: ...
+    def __init__(self, workflow: _Optional[str] = ..., run: _Optional[int] = ..., started: _Optional[bool] = ...) -> None: ...
 
 class PublishMessageRequest(_message.Message):
     __slots__ = ("namespace", "name", "correlation_key", "payload_json", "ttl_ms", "id", "signal")
@@ -260,7 +260,7 @@ class PublishMessageRequest(_message.Message):
     ttl_ms: int
     id: str
     signal: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload_json: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., id: _Optional[str] = ..., signal: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload_json: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., id: _Optional[str] = ..., signal: _Optional[bool] = ...) -> None: ...
 
 class PublishMessageResponse(_message.Message):
     __slots__ = ("key", "receivers", "buffered", "duplicate", "retried")
@@ -274,7 +274,7 @@ class PublishMessageResponse(_message.Message):
     buffered: bool
     duplicate: bool
     retried: bool
-    def __init__(self, key: _Optional[int] = ..., receivers: _Optional[_Iterable[_Union[MessageReceiver, _Mapping]]] = ..., buffered: bool = ..., duplicate: bool = ..., retried: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[int] = ..., receivers: _Optional[_Iterable[_Union[MessageReceiver, _Mapping]]] = ..., buffered: _Optional[bool] = ..., duplicate: _Optional[bool] = ..., retried: _Optional[bool] = ...) -> None: ...
 
 class CorrelateMessageRequest(_message.Message):
     __slots__ = ("namespace", "name", "correlation_key", "payload_json")
@@ -334,7 +334,7 @@ class PutPoolResponse(_message.Message):
     __slots__ = ("changed",)
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     changed: bool
-    def __init__(self, changed: bool = ...) -> None: ...
+    def __init__(self, changed: _Optional[bool] = ...) -> None: ...
 
 class DeletePoolRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -348,4 +348,4 @@ class DeletePoolResponse(_message.Message):
     __slots__ = ("changed",)
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     changed: bool
-    def __init__(self, changed: bool = ...) -> None: ...
+    def __init__(self, changed: _Optional[bool] = ...) -> None: ...

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import trigger_pb2 as cloudless_dot_api_dot_v1_dot_trigger__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class TriggerServiceStub(object):
+class TriggerServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -97,7 +97,7 @@ class TriggerServiceStub(object):
                 _registered_method=True)
 
 
-class TriggerServiceServicer(object):
+class TriggerServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def GetTriggers(self, request, context):
@@ -254,7 +254,7 @@ def add_TriggerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class TriggerService(object):
+class TriggerService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -183,7 +183,7 @@ class Feature(_message.Message):
     name: str
     available: bool
     detail: str
-    def __init__(self, name: _Optional[str] = ..., available: bool = ..., detail: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., available: _Optional[bool] = ..., detail: _Optional[str] = ...) -> None: ...
 
 class RuntimeInfo(_message.Message):
     __slots__ = ("name", "version", "available", "detail")
@@ -195,7 +195,7 @@ class RuntimeInfo(_message.Message):
     version: str
     available: bool
     detail: str
-    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., available: bool = ..., detail: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., available: _Optional[bool] = ..., detail: _Optional[str] = ...) -> None: ...
 
 class DeviceInfo(_message.Message):
     __slots__ = ("device_class", "arch", "os", "kernel", "hostname", "agent_version", "capacity", "iops_class", "gpus", "power_source", "metered", "runtimes", "features", "addresses", "labels", "owner", "spec_schema", "release", "cdi_devices")
@@ -244,7 +244,7 @@ class DeviceInfo(_message.Message):
     spec_schema: int
     release: ReleaseStatus
     cdi_devices: _containers.RepeatedCompositeFieldContainer[CdiDevice]
-    def __init__(self, device_class: _Optional[_Union[DeviceClass, str]] = ..., arch: _Optional[str] = ..., os: _Optional[str] = ..., kernel: _Optional[str] = ..., hostname: _Optional[str] = ..., agent_version: _Optional[str] = ..., capacity: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., iops_class: _Optional[str] = ..., gpus: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., runtimes: _Optional[_Iterable[_Union[RuntimeInfo, _Mapping]]] = ..., features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ..., addresses: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., owner: _Optional[_Union[OwnerTerms, _Mapping]] = ..., spec_schema: _Optional[int] = ..., release: _Optional[_Union[ReleaseStatus, _Mapping]] = ..., cdi_devices: _Optional[_Iterable[_Union[CdiDevice, _Mapping]]] = ...) -> None: ...
+    def __init__(self, device_class: _Optional[_Union[DeviceClass, str]] = ..., arch: _Optional[str] = ..., os: _Optional[str] = ..., kernel: _Optional[str] = ..., hostname: _Optional[str] = ..., agent_version: _Optional[str] = ..., capacity: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., iops_class: _Optional[str] = ..., gpus: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: _Optional[bool] = ..., runtimes: _Optional[_Iterable[_Union[RuntimeInfo, _Mapping]]] = ..., features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ..., addresses: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., owner: _Optional[_Union[OwnerTerms, _Mapping]] = ..., spec_schema: _Optional[int] = ..., release: _Optional[_Union[ReleaseStatus, _Mapping]] = ..., cdi_devices: _Optional[_Iterable[_Union[CdiDevice, _Mapping]]] = ...) -> None: ...
 
 class CdiDevice(_message.Message):
     __slots__ = ("name", "aliases", "files", "model", "memory_bytes")
@@ -268,7 +268,7 @@ class GpuAllocation(_message.Message):
     container: str
     device: CdiDevice
     shared: bool
-    def __init__(self, container: _Optional[str] = ..., device: _Optional[_Union[CdiDevice, _Mapping]] = ..., shared: bool = ...) -> None: ...
+    def __init__(self, container: _Optional[str] = ..., device: _Optional[_Union[CdiDevice, _Mapping]] = ..., shared: _Optional[bool] = ...) -> None: ...
 
 class ReleaseStatus(_message.Message):
     __slots__ = ("version", "serial", "arch", "root_id", "unable_reason", "unable_message", "installing", "result")
@@ -304,7 +304,7 @@ class UpgradeResult(_message.Message):
     reason: str
     message: str
     retryable: bool
-    def __init__(self, request_id: _Optional[str] = ..., version: _Optional[str] = ..., outcome: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., retryable: bool = ...) -> None: ...
+    def __init__(self, request_id: _Optional[str] = ..., version: _Optional[str] = ..., outcome: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., retryable: _Optional[bool] = ...) -> None: ...
 
 class OwnerTerms(_message.Message):
     __slots__ = ("share_percent", "hours", "battery_floor_percent", "battery_resume_percent", "allow_metered", "namespaces", "accepting", "not_accepting_reason", "evicting", "volume_bytes", "host_paths", "devices")
@@ -332,7 +332,7 @@ class OwnerTerms(_message.Message):
     volume_bytes: int
     host_paths: _containers.RepeatedScalarFieldContainer[str]
     devices: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, share_percent: _Optional[int] = ..., hours: _Optional[_Iterable[str]] = ..., battery_floor_percent: _Optional[int] = ..., battery_resume_percent: _Optional[int] = ..., allow_metered: bool = ..., namespaces: _Optional[_Iterable[str]] = ..., accepting: bool = ..., not_accepting_reason: _Optional[str] = ..., evicting: bool = ..., volume_bytes: _Optional[int] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, share_percent: _Optional[int] = ..., hours: _Optional[_Iterable[str]] = ..., battery_floor_percent: _Optional[int] = ..., battery_resume_percent: _Optional[int] = ..., allow_metered: _Optional[bool] = ..., namespaces: _Optional[_Iterable[str]] = ..., accepting: _Optional[bool] = ..., not_accepting_reason: _Optional[str] = ..., evicting: _Optional[bool] = ..., volume_bytes: _Optional[int] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeGrant(_message.Message):
     __slots__ = ("node", "host_paths", "devices", "host_namespaces", "capabilities", "sysctls", "privileged")
@@ -350,7 +350,7 @@ class NodeGrant(_message.Message):
     capabilities: _containers.RepeatedScalarFieldContainer[str]
     sysctls: _containers.RepeatedScalarFieldContainer[str]
     privileged: bool
-    def __init__(self, node: _Optional[str] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ..., host_namespaces: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ..., sysctls: _Optional[_Iterable[str]] = ..., privileged: bool = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ..., host_namespaces: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ..., sysctls: _Optional[_Iterable[str]] = ..., privileged: _Optional[bool] = ...) -> None: ...
 
 class NodeUsage(_message.Message):
     __slots__ = ("cpu_millis", "memory_bytes", "storage_bytes", "battery_percent", "power_source", "metered", "rtt_us", "pressure", "sampled", "failing_log_pushes", "volume_room_bytes", "pressure_detail")
@@ -378,7 +378,7 @@ class NodeUsage(_message.Message):
     failing_log_pushes: _containers.RepeatedScalarFieldContainer[str]
     volume_room_bytes: int
     pressure_detail: str
-    def __init__(self, cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., storage_bytes: _Optional[int] = ..., battery_percent: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., rtt_us: _Optional[int] = ..., pressure: _Optional[_Iterable[str]] = ..., sampled: bool = ..., failing_log_pushes: _Optional[_Iterable[str]] = ..., volume_room_bytes: _Optional[int] = ..., pressure_detail: _Optional[str] = ...) -> None: ...
+    def __init__(self, cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., storage_bytes: _Optional[int] = ..., battery_percent: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: _Optional[bool] = ..., rtt_us: _Optional[int] = ..., pressure: _Optional[_Iterable[str]] = ..., sampled: _Optional[bool] = ..., failing_log_pushes: _Optional[_Iterable[str]] = ..., volume_room_bytes: _Optional[int] = ..., pressure_detail: _Optional[str] = ...) -> None: ...
 
 class NodeHeadroom(_message.Message):
     __slots__ = ("disk_bytes", "pressure")
@@ -428,7 +428,7 @@ class NodeNetwork(_message.Message):
     refused: str
     relays: bool
     host_networks: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, subnets: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., refused: _Optional[str] = ..., relays: bool = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, subnets: _Optional[_Iterable[str]] = ..., endpoints: _Optional[_Iterable[str]] = ..., refused: _Optional[str] = ..., relays: _Optional[bool] = ..., host_networks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Node(_message.Message):
     __slots__ = ("id", "region", "zone", "labels", "taints", "cordoned", "draining", "state", "state_reason", "state_since_ms", "device", "public_key_sha256", "certificate_serial", "certificate_expires_at_ms", "enrolled_at_ms", "revision", "token_id", "reliability", "presence", "clock_skew_ms", "network", "headroom")
@@ -483,7 +483,7 @@ class Node(_message.Message):
     clock_skew_ms: int
     network: NodeNetwork
     headroom: NodeHeadroom
-    def __init__(self, id: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., taints: _Optional[_Iterable[_Union[Taint, _Mapping]]] = ..., cordoned: bool = ..., draining: bool = ..., state: _Optional[_Union[NodeState, str]] = ..., state_reason: _Optional[str] = ..., state_since_ms: _Optional[int] = ..., device: _Optional[_Union[DeviceInfo, _Mapping]] = ..., public_key_sha256: _Optional[str] = ..., certificate_serial: _Optional[str] = ..., certificate_expires_at_ms: _Optional[int] = ..., enrolled_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., token_id: _Optional[str] = ..., reliability: _Optional[_Union[NodeReliability, _Mapping]] = ..., presence: _Optional[_Union[NodePresence, _Mapping]] = ..., clock_skew_ms: _Optional[int] = ..., network: _Optional[_Union[NodeNetwork, _Mapping]] = ..., headroom: _Optional[_Union[NodeHeadroom, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., taints: _Optional[_Iterable[_Union[Taint, _Mapping]]] = ..., cordoned: _Optional[bool] = ..., draining: _Optional[bool] = ..., state: _Optional[_Union[NodeState, str]] = ..., state_reason: _Optional[str] = ..., state_since_ms: _Optional[int] = ..., device: _Optional[_Union[DeviceInfo, _Mapping]] = ..., public_key_sha256: _Optional[str] = ..., certificate_serial: _Optional[str] = ..., certificate_expires_at_ms: _Optional[int] = ..., enrolled_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., token_id: _Optional[str] = ..., reliability: _Optional[_Union[NodeReliability, _Mapping]] = ..., presence: _Optional[_Union[NodePresence, _Mapping]] = ..., clock_skew_ms: _Optional[int] = ..., network: _Optional[_Union[NodeNetwork, _Mapping]] = ..., headroom: _Optional[_Union[NodeHeadroom, _Mapping]] = ...) -> None: ...
 
 class ScoreTerm(_message.Message):
     __slots__ = ("name", "value", "weight")
@@ -569,7 +569,7 @@ class ContainerStatus(_message.Message):
     requested_volumes: _containers.RepeatedScalarFieldContainer[str]
     tag_digest: str
     image_port: int
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., exit_code: _Optional[int] = ..., restart_count: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., ready: bool = ..., image_digest: _Optional[str] = ..., last_reason: _Optional[str] = ..., last_exit_code: _Optional[int] = ..., message: _Optional[str] = ..., retry_at_ms: _Optional[int] = ..., requested_volumes: _Optional[_Iterable[str]] = ..., tag_digest: _Optional[str] = ..., image_port: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., exit_code: _Optional[int] = ..., restart_count: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., ready: _Optional[bool] = ..., image_digest: _Optional[str] = ..., last_reason: _Optional[str] = ..., last_exit_code: _Optional[int] = ..., message: _Optional[str] = ..., retry_at_ms: _Optional[int] = ..., requested_volumes: _Optional[_Iterable[str]] = ..., tag_digest: _Optional[str] = ..., image_port: _Optional[int] = ...) -> None: ...
 
 class PortBinding(_message.Message):
     __slots__ = ("name", "container_port", "host_port", "protocol")
@@ -623,7 +623,7 @@ class VolumeDirectory(_message.Message):
     READ_ONLY_FIELD_NUMBER: _ClassVar[int]
     path: str
     read_only: bool
-    def __init__(self, path: _Optional[str] = ..., read_only: bool = ...) -> None: ...
+    def __init__(self, path: _Optional[str] = ..., read_only: _Optional[bool] = ...) -> None: ...
 
 class VolumeShare(_message.Message):
     __slots__ = ("type", "server", "path", "options", "secret", "read_only")
@@ -639,7 +639,7 @@ class VolumeShare(_message.Message):
     options: _containers.RepeatedScalarFieldContainer[str]
     secret: str
     read_only: bool
-    def __init__(self, type: _Optional[str] = ..., server: _Optional[str] = ..., path: _Optional[str] = ..., options: _Optional[_Iterable[str]] = ..., secret: _Optional[str] = ..., read_only: bool = ...) -> None: ...
+    def __init__(self, type: _Optional[str] = ..., server: _Optional[str] = ..., path: _Optional[str] = ..., options: _Optional[_Iterable[str]] = ..., secret: _Optional[str] = ..., read_only: _Optional[bool] = ...) -> None: ...
 
 class VolumeObservation(_message.Message):
     __slots__ = ("uid", "namespace", "name", "presence", "size_bytes", "used_bytes", "epoch", "message", "thin", "broken", "fingerprint", "unapplied_files", "left_files")
@@ -669,7 +669,7 @@ class VolumeObservation(_message.Message):
     fingerprint: int
     unapplied_files: _containers.RepeatedScalarFieldContainer[str]
     left_files: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ..., thin: bool = ..., broken: bool = ..., fingerprint: _Optional[int] = ..., unapplied_files: _Optional[_Iterable[str]] = ..., left_files: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ..., thin: _Optional[bool] = ..., broken: _Optional[bool] = ..., fingerprint: _Optional[int] = ..., unapplied_files: _Optional[_Iterable[str]] = ..., left_files: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Replica(_message.Message):
     __slots__ = ("id", "workload", "namespace", "generation", "node_id", "stopping", "stop_reason", "status", "placement", "fragment", "created_at_ms", "assigned_at_ms", "revision", "phase_since_ms", "attempt", "run", "replaces", "ordinal", "volumes", "finished")
@@ -713,7 +713,7 @@ class Replica(_message.Message):
     ordinal: int
     volumes: _containers.RepeatedCompositeFieldContainer[VolumeAttachment]
     finished: bool
-    def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., finished: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: _Optional[bool] = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., finished: _Optional[bool] = ...) -> None: ...
 
 class WorkloadRevision(_message.Message):
     __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms", "image_digests", "failure", "warning", "missing_platforms", "platforms_checked")
@@ -751,7 +751,7 @@ class WorkloadRevision(_message.Message):
     warning: str
     missing_platforms: _containers.ScalarMap[str, str]
     platforms_checked: bool
-    def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failure: _Optional[str] = ..., warning: _Optional[str] = ..., missing_platforms: _Optional[_Mapping[str, str]] = ..., platforms_checked: bool = ...) -> None: ...
+    def __init__(self, generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., change_cause: _Optional[str] = ..., completed_at_ms: _Optional[int] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failure: _Optional[str] = ..., warning: _Optional[str] = ..., missing_platforms: _Optional[_Mapping[str, str]] = ..., platforms_checked: _Optional[bool] = ...) -> None: ...
 
 class Preparation(_message.Message):
     __slots__ = ("id", "step", "since_ms", "previous", "serves", "restarts_dependents", "reason", "message", "volumes")
@@ -773,7 +773,7 @@ class Preparation(_message.Message):
     reason: str
     message: str
     volumes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[int] = ..., step: _Optional[str] = ..., since_ms: _Optional[int] = ..., previous: _Optional[int] = ..., serves: bool = ..., restarts_dependents: bool = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., step: _Optional[str] = ..., since_ms: _Optional[int] = ..., previous: _Optional[int] = ..., serves: _Optional[bool] = ..., restarts_dependents: _Optional[bool] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RolloutProgress(_message.Message):
     __slots__ = ("generation", "stable_generation", "phase", "started_at_ms", "progressed_at_ms", "step", "step_since_ms", "paused", "promoted", "message", "available", "moves_failed", "move_failed_at_ms", "reason")
@@ -805,7 +805,7 @@ class RolloutProgress(_message.Message):
     moves_failed: int
     move_failed_at_ms: int
     reason: str
-    def __init__(self, generation: _Optional[int] = ..., stable_generation: _Optional[int] = ..., phase: _Optional[_Union[RolloutPhase, str]] = ..., started_at_ms: _Optional[int] = ..., progressed_at_ms: _Optional[int] = ..., step: _Optional[int] = ..., step_since_ms: _Optional[int] = ..., paused: bool = ..., promoted: bool = ..., message: _Optional[str] = ..., available: _Optional[int] = ..., moves_failed: _Optional[int] = ..., move_failed_at_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, generation: _Optional[int] = ..., stable_generation: _Optional[int] = ..., phase: _Optional[_Union[RolloutPhase, str]] = ..., started_at_ms: _Optional[int] = ..., progressed_at_ms: _Optional[int] = ..., step: _Optional[int] = ..., step_since_ms: _Optional[int] = ..., paused: _Optional[bool] = ..., promoted: _Optional[bool] = ..., message: _Optional[str] = ..., available: _Optional[int] = ..., moves_failed: _Optional[int] = ..., move_failed_at_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class JobRun(_message.Message):
     __slots__ = ("number", "generation", "scheduled_at_ms", "started_at_ms", "finished_at_ms", "phase", "succeeded", "failed", "reason", "manual", "failed_on", "suspended_at_ms", "suspended_ms", "completed_indexes", "failed_indexes", "index_failures")
@@ -841,7 +841,7 @@ class JobRun(_message.Message):
     completed_indexes: str
     failed_indexes: str
     index_failures: _containers.RepeatedCompositeFieldContainer[IndexFailures]
-    def __init__(self, number: _Optional[int] = ..., generation: _Optional[int] = ..., scheduled_at_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., phase: _Optional[_Union[RunPhase, str]] = ..., succeeded: _Optional[int] = ..., failed: _Optional[int] = ..., reason: _Optional[str] = ..., manual: bool = ..., failed_on: _Optional[_Iterable[str]] = ..., suspended_at_ms: _Optional[int] = ..., suspended_ms: _Optional[int] = ..., completed_indexes: _Optional[str] = ..., failed_indexes: _Optional[str] = ..., index_failures: _Optional[_Iterable[_Union[IndexFailures, _Mapping]]] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., generation: _Optional[int] = ..., scheduled_at_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., phase: _Optional[_Union[RunPhase, str]] = ..., succeeded: _Optional[int] = ..., failed: _Optional[int] = ..., reason: _Optional[str] = ..., manual: _Optional[bool] = ..., failed_on: _Optional[_Iterable[str]] = ..., suspended_at_ms: _Optional[int] = ..., suspended_ms: _Optional[int] = ..., completed_indexes: _Optional[str] = ..., failed_indexes: _Optional[str] = ..., index_failures: _Optional[_Iterable[_Union[IndexFailures, _Mapping]]] = ...) -> None: ...
 
 class IndexFailures(_message.Message):
     __slots__ = ("index", "failures")
@@ -892,7 +892,7 @@ class Workload(_message.Message):
     preparation: Preparation
     warning: str
     stopped_containers: _containers.RepeatedCompositeFieldContainer[StoppedContainer]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., preparation: _Optional[_Union[Preparation, _Mapping]] = ..., warning: _Optional[str] = ..., stopped_containers: _Optional[_Iterable[_Union[StoppedContainer, _Mapping]]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: _Optional[bool] = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ..., stopped_by: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., preparation: _Optional[_Union[Preparation, _Mapping]] = ..., warning: _Optional[str] = ..., stopped_containers: _Optional[_Iterable[_Union[StoppedContainer, _Mapping]]] = ...) -> None: ...
 
 class StoppedContainer(_message.Message):
     __slots__ = ("name", "grace_ms")
@@ -967,7 +967,7 @@ class JoinToken(_message.Message):
     revision: int
     coordinator_id: str
     made_with: _containers.RepeatedCompositeFieldContainer[CredentialUse]
-    def __init__(self, id: _Optional[str] = ..., node_pattern: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revoked: bool = ..., created_by: _Optional[str] = ..., used_by: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., coordinator_id: _Optional[str] = ..., made_with: _Optional[_Iterable[_Union[CredentialUse, _Mapping]]] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., node_pattern: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revoked: _Optional[bool] = ..., created_by: _Optional[str] = ..., used_by: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., coordinator_id: _Optional[str] = ..., made_with: _Optional[_Iterable[_Union[CredentialUse, _Mapping]]] = ...) -> None: ...
 
 class Coordinator(_message.Message):
     __slots__ = ("id", "version", "schema", "api_addresses", "enroll_addresses", "member_address", "public_key_sha256", "certificate_serial", "joined_at_ms", "removed", "revision")
@@ -993,7 +993,7 @@ class Coordinator(_message.Message):
     joined_at_ms: int
     removed: bool
     revision: int
-    def __init__(self, id: _Optional[str] = ..., version: _Optional[str] = ..., schema: _Optional[int] = ..., api_addresses: _Optional[_Iterable[str]] = ..., enroll_addresses: _Optional[_Iterable[str]] = ..., member_address: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., certificate_serial: _Optional[str] = ..., joined_at_ms: _Optional[int] = ..., removed: bool = ..., revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., version: _Optional[str] = ..., schema: _Optional[int] = ..., api_addresses: _Optional[_Iterable[str]] = ..., enroll_addresses: _Optional[_Iterable[str]] = ..., member_address: _Optional[str] = ..., public_key_sha256: _Optional[str] = ..., certificate_serial: _Optional[str] = ..., joined_at_ms: _Optional[int] = ..., removed: _Optional[bool] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class RoleBinding(_message.Message):
     __slots__ = ("role", "namespace")
@@ -1021,7 +1021,7 @@ class User(_message.Message):
     invited_by: str
     revoked_credentials: _containers.RepeatedScalarFieldContainer[str]
     unrecorded_since_ms: int
-    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: bool = ..., revision: _Optional[int] = ..., invited_by: _Optional[str] = ..., revoked_credentials: _Optional[_Iterable[str]] = ..., unrecorded_since_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[RoleBinding, _Mapping]]] = ..., created_at_ms: _Optional[int] = ..., revoked: _Optional[bool] = ..., revision: _Optional[int] = ..., invited_by: _Optional[str] = ..., revoked_credentials: _Optional[_Iterable[str]] = ..., unrecorded_since_ms: _Optional[int] = ...) -> None: ...
 
 class CredentialUse(_message.Message):
     __slots__ = ("id", "actor", "at_ms")

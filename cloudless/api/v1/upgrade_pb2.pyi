@@ -63,7 +63,7 @@ class UpgradeTurn(_message.Message):
     request_id: str
     installing: bool
     since_ms: int
-    def __init__(self, machine: _Optional[str] = ..., release: _Optional[str] = ..., request_id: _Optional[str] = ..., installing: bool = ..., since_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, machine: _Optional[str] = ..., release: _Optional[str] = ..., request_id: _Optional[str] = ..., installing: _Optional[bool] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class UpgradeSetback(_message.Message):
     __slots__ = ("machine", "reason", "message", "failures", "rollbacks", "retry_at_ms")
@@ -137,7 +137,7 @@ class PlanUpgradeResponse(_message.Message):
     ATTACHES_FIELD_NUMBER: _ClassVar[int]
     status: UpgradeStatus
     attaches: bool
-    def __init__(self, status: _Optional[_Union[UpgradeStatus, _Mapping]] = ..., attaches: bool = ...) -> None: ...
+    def __init__(self, status: _Optional[_Union[UpgradeStatus, _Mapping]] = ..., attaches: _Optional[bool] = ...) -> None: ...
 
 class StartUpgradeRequest(_message.Message):
     __slots__ = ("release", "skip")
@@ -157,7 +157,7 @@ class GetUpgradeRequest(_message.Message):
     __slots__ = ("omit_machines",)
     OMIT_MACHINES_FIELD_NUMBER: _ClassVar[int]
     omit_machines: bool
-    def __init__(self, omit_machines: bool = ...) -> None: ...
+    def __init__(self, omit_machines: _Optional[bool] = ...) -> None: ...
 
 class GetUpgradeResponse(_message.Message):
     __slots__ = ("status", "architectures", "trusted_keys", "release_key_id")
@@ -197,7 +197,7 @@ class AdvanceUpgrade(_message.Message):
     upgrade: Upgrade
     events: _containers.RepeatedCompositeFieldContainer[_types_pb2.Event]
     current: bool
-    def __init__(self, upgrade: _Optional[_Union[Upgrade, _Mapping]] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., current: bool = ...) -> None: ...
+    def __init__(self, upgrade: _Optional[_Union[Upgrade, _Mapping]] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., current: _Optional[bool] = ...) -> None: ...
 
 class ReportCoordinatorRelease(_message.Message):
     __slots__ = ("report",)

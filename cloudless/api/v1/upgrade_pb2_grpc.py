@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import upgrade_pb2 as cloudless_dot_api_dot_v1_dot_upgrade__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class UpgradeServiceStub(object):
+class UpgradeServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -57,7 +57,7 @@ class UpgradeServiceStub(object):
                 _registered_method=True)
 
 
-class UpgradeServiceServicer(object):
+class UpgradeServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PlanUpgrade(self, request, context):
@@ -119,7 +119,7 @@ def add_UpgradeServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class UpgradeService(object):
+class UpgradeService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

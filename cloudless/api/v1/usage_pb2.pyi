@@ -27,7 +27,7 @@ class GetUsageHistoryRequest(_message.Message):
     since_ms: int
     end_ms: int
     points: int
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., kind: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., app: _Optional[str] = ..., workload: _Optional[str] = ..., since_ms: _Optional[int] = ..., end_ms: _Optional[int] = ..., points: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., kind: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., app: _Optional[str] = ..., workload: _Optional[str] = ..., since_ms: _Optional[int] = ..., end_ms: _Optional[int] = ..., points: _Optional[int] = ...) -> None: ...
 
 class GetUsageHistoryResponse(_message.Message):
     __slots__ = ("history",)

@@ -29,7 +29,7 @@ class ListStepVisitsRequest(_message.Message):
     step: str
     variables: _containers.RepeatedScalarFieldContainer[str]
     page_token: str
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., version: _Optional[int] = ..., run_id: _Optional[int] = ..., live: bool = ..., executor: _Optional[str] = ..., step: _Optional[str] = ..., variables: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., version: _Optional[int] = ..., run_id: _Optional[int] = ..., live: _Optional[bool] = ..., executor: _Optional[str] = ..., step: _Optional[str] = ..., variables: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class ListStepVisitsResponse(_message.Message):
     __slots__ = ("runs", "next_page_token")

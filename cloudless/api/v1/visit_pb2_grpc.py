@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import visit_pb2 as cloudless_dot_api_dot_v1_dot_visit__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class StepVisitServiceStub(object):
+class StepVisitServiceStub:
     """Viewers see every visit. The tasks role sees only the human tasks that name the caller, or that the caller completed.
     """
 
@@ -43,7 +43,7 @@ class StepVisitServiceStub(object):
                 _registered_method=True)
 
 
-class StepVisitServiceServicer(object):
+class StepVisitServiceServicer:
     """Viewers see every visit. The tasks role sees only the human tasks that name the caller, or that the caller completed.
     """
 
@@ -70,7 +70,7 @@ def add_StepVisitServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class StepVisitService(object):
+class StepVisitService:
     """Viewers see every visit. The tasks role sees only the human tasks that name the caller, or that the caller completed.
     """
 

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import volume_files_pb2 as cloudless_dot_api_dot_v1_dot_volume__files__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class VolumeFilesServiceStub(object):
+class VolumeFilesServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -42,7 +42,7 @@ class VolumeFilesServiceStub(object):
                 _registered_method=True)
 
 
-class VolumeFilesServiceServicer(object):
+class VolumeFilesServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CompareVolumeFiles(self, request, context):
@@ -68,7 +68,7 @@ def add_VolumeFilesServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class VolumeFilesService(object):
+class VolumeFilesService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -234,7 +234,7 @@ class StandbyStatus(_message.Message):
     progress: TaskProgress
     by_default: bool
     current: bool
-    def __init__(self, message: _Optional[str] = ..., copy: _Optional[str] = ..., node_id: _Optional[str] = ..., synced_at_ms: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., by_default: bool = ..., current: bool = ...) -> None: ...
+    def __init__(self, message: _Optional[str] = ..., copy: _Optional[str] = ..., node_id: _Optional[str] = ..., synced_at_ms: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., by_default: _Optional[bool] = ..., current: _Optional[bool] = ...) -> None: ...
 
 class VolumeTransfer(_message.Message):
     __slots__ = ("id", "kind", "phase", "automatic", "volumes", "from_node", "to_node", "copy", "snapshot", "snapshot_at_ms", "rounds", "failures", "wait_ms", "started_at_ms", "phase_since_ms", "stopped_at_ms", "workloads", "replicas", "pause_ms", "message", "progress", "direct", "emptied", "unfenced")
@@ -286,7 +286,7 @@ class VolumeTransfer(_message.Message):
     direct: bool
     emptied: _containers.RepeatedScalarFieldContainer[str]
     unfenced: bool
-    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: bool = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., direct: bool = ..., emptied: _Optional[_Iterable[str]] = ..., unfenced: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: _Optional[bool] = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., direct: _Optional[bool] = ..., emptied: _Optional[_Iterable[str]] = ..., unfenced: _Optional[bool] = ...) -> None: ...
 
 class VolumeScrub(_message.Message):
     __slots__ = ("id", "action", "urgent", "source", "started_at_ms", "finished_at_ms", "failure", "progress", "scrubbed_at_ms", "size_bytes", "files", "damaged_files")
@@ -314,7 +314,7 @@ class VolumeScrub(_message.Message):
     size_bytes: int
     files: int
     damaged_files: int
-    def __init__(self, id: _Optional[int] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., urgent: bool = ..., source: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., scrubbed_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., damaged_files: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., urgent: _Optional[bool] = ..., source: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., scrubbed_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., damaged_files: _Optional[int] = ...) -> None: ...
 
 class VolumeDamage(_message.Message):
     __slots__ = ("report", "found_at_ms", "snapshots", "standbys")
@@ -345,7 +345,7 @@ class VolumeWriter(_message.Message):
     references: _containers.RepeatedScalarFieldContainer[str]
     image_digests: _containers.ScalarMap[str, str]
     failed: bool
-    def __init__(self, workload: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failed: bool = ...) -> None: ...
+    def __init__(self, workload: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., failed: _Optional[bool] = ...) -> None: ...
 
 class VolumeStatus(_message.Message):
     __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms", "found_epoch", "thin", "sync", "standby", "left_by", "disk", "failed_at_ms", "fingerprint", "unchanged_since", "scrub", "damage", "snapshot_obstacle", "snapshot_days", "keepers", "schedule", "snapshots", "check", "accepted_index", "diverged", "vacated_node", "origin_volume", "unapplied_files", "left_files")
@@ -425,7 +425,7 @@ class VolumeStatus(_message.Message):
     origin_volume: str
     unapplied_files: _containers.RepeatedScalarFieldContainer[str]
     left_files: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: bool = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., scrub: _Optional[_Union[VolumeScrub, _Mapping]] = ..., damage: _Optional[_Union[VolumeDamage, _Mapping]] = ..., snapshot_obstacle: _Optional[str] = ..., snapshot_days: _Optional[int] = ..., keepers: _Optional[_Iterable[_Union[_volume_task_pb2.RepositoryKeeper, _Mapping]]] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., accepted_index: _Optional[int] = ..., diverged: bool = ..., vacated_node: _Optional[str] = ..., origin_volume: _Optional[str] = ..., unapplied_files: _Optional[_Iterable[str]] = ..., left_files: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ..., found_epoch: _Optional[int] = ..., thin: _Optional[bool] = ..., sync: _Optional[_Union[VolumeSync, _Mapping]] = ..., standby: _Optional[_Union[StandbyStatus, _Mapping]] = ..., left_by: _Optional[_Iterable[_Union[VolumeWriter, _Mapping]]] = ..., disk: _Optional[str] = ..., failed_at_ms: _Optional[int] = ..., fingerprint: _Optional[int] = ..., unchanged_since: _Optional[int] = ..., scrub: _Optional[_Union[VolumeScrub, _Mapping]] = ..., damage: _Optional[_Union[VolumeDamage, _Mapping]] = ..., snapshot_obstacle: _Optional[str] = ..., snapshot_days: _Optional[int] = ..., keepers: _Optional[_Iterable[_Union[_volume_task_pb2.RepositoryKeeper, _Mapping]]] = ..., schedule: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., accepted_index: _Optional[int] = ..., diverged: _Optional[bool] = ..., vacated_node: _Optional[str] = ..., origin_volume: _Optional[str] = ..., unapplied_files: _Optional[_Iterable[str]] = ..., left_files: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
@@ -443,7 +443,7 @@ class PersistentVolume(_message.Message):
     updated_at_ms: int
     status: VolumeStatus
     deleting: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeStatus, _Mapping]] = ..., deleting: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeStatus, _Mapping]] = ..., deleting: _Optional[bool] = ...) -> None: ...
 
 class PutVolumeRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
@@ -457,7 +457,7 @@ class PutVolumeRequest(_message.Message):
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutVolumeResponse(_message.Message):
     __slots__ = ("volume", "changed")
@@ -517,7 +517,7 @@ class WatchVolumesResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, volume: _Optional[_Union[PersistentVolume, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, volume: _Optional[_Union[PersistentVolume, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteVolumeRequest(_message.Message):
     __slots__ = ("namespace", "name")

@@ -68,7 +68,7 @@ class ScrubTask(_message.Message):
     urgent: bool
     standby: bool
     snapshot: SnapshotRef
-    def __init__(self, id: _Optional[int] = ..., action: _Optional[_Union[ScrubAction, str]] = ..., urgent: bool = ..., standby: bool = ..., snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., action: _Optional[_Union[ScrubAction, str]] = ..., urgent: _Optional[bool] = ..., standby: _Optional[bool] = ..., snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ...) -> None: ...
 
 class CheckScope(_message.Message):
     __slots__ = ("older", "part", "parts", "urgent")
@@ -80,7 +80,7 @@ class CheckScope(_message.Message):
     part: int
     parts: int
     urgent: bool
-    def __init__(self, older: _Optional[_Iterable[_Union[SnapshotRef, _Mapping]]] = ..., part: _Optional[int] = ..., parts: _Optional[int] = ..., urgent: bool = ...) -> None: ...
+    def __init__(self, older: _Optional[_Iterable[_Union[SnapshotRef, _Mapping]]] = ..., part: _Optional[int] = ..., parts: _Optional[int] = ..., urgent: _Optional[bool] = ...) -> None: ...
 
 class DamagedFile(_message.Message):
     __slots__ = ("path", "size_bytes", "uncertain")
@@ -90,7 +90,7 @@ class DamagedFile(_message.Message):
     path: str
     size_bytes: int
     uncertain: bool
-    def __init__(self, path: _Optional[str] = ..., size_bytes: _Optional[int] = ..., uncertain: bool = ...) -> None: ...
+    def __init__(self, path: _Optional[str] = ..., size_bytes: _Optional[int] = ..., uncertain: _Optional[bool] = ...) -> None: ...
 
 class DamageReport(_message.Message):
     __slots__ = ("id", "files", "count", "missing", "uncertain", "missing_paths")
@@ -142,7 +142,7 @@ class CaptureTask(_message.Message):
     hook: SnapshotHook
     stopped: bool
     ahead: bool
-    def __init__(self, snapshot_id: _Optional[int] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., hook: _Optional[_Union[SnapshotHook, _Mapping]] = ..., stopped: bool = ..., ahead: bool = ...) -> None: ...
+    def __init__(self, snapshot_id: _Optional[int] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., hook: _Optional[_Union[SnapshotHook, _Mapping]] = ..., stopped: _Optional[bool] = ..., ahead: _Optional[bool] = ...) -> None: ...
 
 class RestoreTask(_message.Message):
     __slots__ = ("snapshot", "partial")
@@ -150,7 +150,7 @@ class RestoreTask(_message.Message):
     PARTIAL_FIELD_NUMBER: _ClassVar[int]
     snapshot: SnapshotRef
     partial: bool
-    def __init__(self, snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ..., partial: bool = ...) -> None: ...
+    def __init__(self, snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ..., partial: _Optional[bool] = ...) -> None: ...
 
 class PruneTask(_message.Message):
     __slots__ = ("horizon", "keep")
@@ -182,7 +182,7 @@ class SendTask(_message.Message):
     damage: str
     moving: bool
     repair: bool
-    def __init__(self, round: _Optional[int] = ..., to_node: _Optional[str] = ..., to_uid: _Optional[str] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., stopped: bool = ..., ahead: bool = ..., damage: _Optional[str] = ..., moving: bool = ..., repair: bool = ...) -> None: ...
+    def __init__(self, round: _Optional[int] = ..., to_node: _Optional[str] = ..., to_uid: _Optional[str] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., stopped: _Optional[bool] = ..., ahead: _Optional[bool] = ..., damage: _Optional[str] = ..., moving: _Optional[bool] = ..., repair: _Optional[bool] = ...) -> None: ...
 
 class ReceiveTask(_message.Message):
     __slots__ = ("round", "from_node", "from_uid", "verify")
@@ -228,7 +228,7 @@ class SnapshotCheck(_message.Message):
     repaired: int
     damaged_snapshots: _containers.RepeatedScalarFieldContainer[str]
     restored: RestoreTest
-    def __init__(self, id: _Optional[int] = ..., snapshot: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., damaged: bool = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., urgent: bool = ..., count: _Optional[int] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[str]] = ..., restored: _Optional[_Union[RestoreTest, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., snapshot: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., damaged: _Optional[bool] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., urgent: _Optional[bool] = ..., count: _Optional[int] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[str]] = ..., restored: _Optional[_Union[RestoreTest, _Mapping]] = ...) -> None: ...
 
 class RestoreTest(_message.Message):
     __slots__ = ("at_ms", "percent")
@@ -246,7 +246,7 @@ class RepositoryKeeper(_message.Message):
     node_id: str
     snapshot_id: int
     full: bool
-    def __init__(self, node_id: _Optional[str] = ..., snapshot_id: _Optional[int] = ..., full: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[str] = ..., snapshot_id: _Optional[int] = ..., full: _Optional[bool] = ...) -> None: ...
 
 class VolumeTaskStatus(_message.Message):
     __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch", "damage", "repaired", "damaged_snapshots", "damaged_files", "damaged_paths", "restored_percent")
@@ -318,7 +318,7 @@ class OpenVolumeTaskResponse(_message.Message):
     ca_pem: str
     first_versions: bool
     about: str
-    def __init__(self, repository_key: _Optional[bytes] = ..., endpoint: _Optional[str] = ..., region: _Optional[str] = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., access_key_id: _Optional[str] = ..., secret_access_key: _Optional[str] = ..., ca_pem: _Optional[str] = ..., first_versions: bool = ..., about: _Optional[str] = ...) -> None: ...
+    def __init__(self, repository_key: _Optional[bytes] = ..., endpoint: _Optional[str] = ..., region: _Optional[str] = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., access_key_id: _Optional[str] = ..., secret_access_key: _Optional[str] = ..., ca_pem: _Optional[str] = ..., first_versions: _Optional[bool] = ..., about: _Optional[str] = ...) -> None: ...
 
 class ReportVolumeTaskRequest(_message.Message):
     __slots__ = ("status",)
@@ -330,4 +330,4 @@ class ReportVolumeTaskResponse(_message.Message):
     __slots__ = ("recorded",)
     RECORDED_FIELD_NUMBER: _ClassVar[int]
     recorded: bool
-    def __init__(self, recorded: bool = ...) -> None: ...
+    def __init__(self, recorded: _Optional[bool] = ...) -> None: ...

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import volume_task_pb2 as cloudless_dot_api_dot_v1_dot_volume__task__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class VolumeTaskServiceStub(object):
+class VolumeTaskServiceStub:
     """Only nodes call it, and only for a task that is theirs now; otherwise the error is NotFound (TaskNotAssigned).
     """
 
@@ -48,7 +48,7 @@ class VolumeTaskServiceStub(object):
                 _registered_method=True)
 
 
-class VolumeTaskServiceServicer(object):
+class VolumeTaskServiceServicer:
     """Only nodes call it, and only for a task that is theirs now; otherwise the error is NotFound (TaskNotAssigned).
     """
 
@@ -87,7 +87,7 @@ def add_VolumeTaskServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class VolumeTaskService(object):
+class VolumeTaskService:
     """Only nodes call it, and only for a task that is theirs now; otherwise the error is NotFound (TaskNotAssigned).
     """
 

@@ -142,7 +142,7 @@ class VolumeSnapshotStatus(_message.Message):
     restored: _volume_task_pb2.RestoreTest
     unread: ReadFailure
     held_by: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ..., restored: _Optional[_Union[_volume_task_pb2.RestoreTest, _Mapping]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., held_by: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: _Optional[bool] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ..., restored: _Optional[_Union[_volume_task_pb2.RestoreTest, _Mapping]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., held_by: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class VolumeSnapshot(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
@@ -160,7 +160,7 @@ class VolumeSnapshot(_message.Message):
     updated_at_ms: int
     status: VolumeSnapshotStatus
     deleting: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeSnapshotStatus, _Mapping]] = ..., deleting: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeSnapshotStatus, _Mapping]] = ..., deleting: _Optional[bool] = ...) -> None: ...
 
 class VolumeRepository(_message.Message):
     __slots__ = ("metadata", "destination", "imported_from", "include_deleted", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures", "known_at", "check", "reader", "leased_at_ms", "key_check", "stranded", "warning", "losses", "unread", "keepers")
@@ -206,7 +206,7 @@ class VolumeRepository(_message.Message):
     losses: _containers.RepeatedCompositeFieldContainer[SnapshotLoss]
     unread: ReadFailure
     keepers: _containers.RepeatedCompositeFieldContainer[_volume_task_pb2.RepositoryKeeper]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: bool = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., reader: _Optional[str] = ..., leased_at_ms: _Optional[int] = ..., key_check: _Optional[str] = ..., stranded: bool = ..., warning: _Optional[str] = ..., losses: _Optional[_Iterable[_Union[SnapshotLoss, _Mapping]]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., keepers: _Optional[_Iterable[_Union[_volume_task_pb2.RepositoryKeeper, _Mapping]]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., imported_from: _Optional[str] = ..., include_deleted: _Optional[bool] = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ..., known_at: _Optional[int] = ..., check: _Optional[_Union[_volume_task_pb2.SnapshotCheck, _Mapping]] = ..., reader: _Optional[str] = ..., leased_at_ms: _Optional[int] = ..., key_check: _Optional[str] = ..., stranded: _Optional[bool] = ..., warning: _Optional[str] = ..., losses: _Optional[_Iterable[_Union[SnapshotLoss, _Mapping]]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., keepers: _Optional[_Iterable[_Union[_volume_task_pb2.RepositoryKeeper, _Mapping]]] = ...) -> None: ...
 
 class SnapshotLoss(_message.Message):
     __slots__ = ("snapshot_id", "object", "altered")
@@ -216,7 +216,7 @@ class SnapshotLoss(_message.Message):
     snapshot_id: int
     object: str
     altered: bool
-    def __init__(self, snapshot_id: _Optional[int] = ..., object: _Optional[str] = ..., altered: bool = ...) -> None: ...
+    def __init__(self, snapshot_id: _Optional[int] = ..., object: _Optional[str] = ..., altered: _Optional[bool] = ...) -> None: ...
 
 class ReadFailure(_message.Message):
     __slots__ = ("since_ms", "cause")
@@ -236,7 +236,7 @@ class PutVolumeSnapshotRequest(_message.Message):
     spec: VolumeSnapshotSpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class PutVolumeSnapshotResponse(_message.Message):
     __slots__ = ("volumesnapshot", "changed")
@@ -296,7 +296,7 @@ class WatchVolumeSnapshotsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, volumesnapshot: _Optional[_Union[VolumeSnapshot, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, volumesnapshot: _Optional[_Union[VolumeSnapshot, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteVolumeSnapshotRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -328,7 +328,7 @@ class TransferVolumeRequest(_message.Message):
     skip_lease: bool
     dry_run: bool
     allow_wider: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., to_node: _Optional[str] = ..., snapshot: _Optional[str] = ..., skip_lease: bool = ..., dry_run: bool = ..., allow_wider: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., to_node: _Optional[str] = ..., snapshot: _Optional[str] = ..., skip_lease: _Optional[bool] = ..., dry_run: _Optional[bool] = ..., allow_wider: _Optional[bool] = ...) -> None: ...
 
 class TransferVolumeResponse(_message.Message):
     __slots__ = ("volumes", "warnings")
@@ -362,7 +362,7 @@ class ScrubVolumeRequest(_message.Message):
     action: _volume_task_pb2.ScrubAction
     source: str
     confirmed: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., source: _Optional[str] = ..., confirmed: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., source: _Optional[str] = ..., confirmed: _Optional[bool] = ...) -> None: ...
 
 class ScrubVolumeResponse(_message.Message):
     __slots__ = ("volumes",)
@@ -380,7 +380,7 @@ class PutVolumeSnapshot(_message.Message):
     spec: VolumeSnapshotSpec
     expected_revision: int
     stopped: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., stopped: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., stopped: _Optional[bool] = ...) -> None: ...
 
 class DeleteVolumeSnapshot(_message.Message):
     __slots__ = ("namespace", "name", "expected_revision", "notice")
@@ -506,7 +506,7 @@ class StartVolumeTransfer(_message.Message):
     obstacle: str
     direct: bool
     emptied: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., automatic: bool = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., snapshots: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., obstacle: _Optional[str] = ..., direct: bool = ..., emptied: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., automatic: _Optional[bool] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., snapshots: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., obstacle: _Optional[str] = ..., direct: _Optional[bool] = ..., emptied: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AdvanceVolumeTransfer(_message.Message):
     __slots__ = ("namespace", "name", "transfer_id", "phase", "step", "to_node", "message")
@@ -564,7 +564,7 @@ class BeginVolumeScrub(_message.Message):
     urgent: bool
     source: str
     confirmed: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., urgent: bool = ..., source: _Optional[str] = ..., confirmed: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_volume_task_pb2.ScrubAction, str]] = ..., urgent: _Optional[bool] = ..., source: _Optional[str] = ..., confirmed: _Optional[bool] = ...) -> None: ...
 
 class FailVolumeScrub(_message.Message):
     __slots__ = ("namespace", "name", "id", "message")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import volumesnapshot_pb2 as cloudless_dot_api_dot_v1_dot_volumesnapshot__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class VolumeSnapshotServiceStub(object):
+class VolumeSnapshotServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -62,7 +62,7 @@ class VolumeSnapshotServiceStub(object):
                 _registered_method=True)
 
 
-class VolumeSnapshotServiceServicer(object):
+class VolumeSnapshotServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutVolumeSnapshot(self, request, context):
@@ -133,7 +133,7 @@ def add_VolumeSnapshotServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class VolumeSnapshotService(object):
+class VolumeSnapshotService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -272,7 +272,7 @@ class VolumeSnapshotService(object):
             _registered_method=True)
 
 
-class VolumeTransferServiceStub(object):
+class VolumeTransferServiceStub:
     """Replaces the copy of a volume that its replicas use. `VolumeStatus.transfer` reports the progress.
     """
 
@@ -294,7 +294,7 @@ class VolumeTransferServiceStub(object):
                 _registered_method=True)
 
 
-class VolumeTransferServiceServicer(object):
+class VolumeTransferServiceServicer:
     """Replaces the copy of a volume that its replicas use. `VolumeStatus.transfer` reports the progress.
     """
 
@@ -333,7 +333,7 @@ def add_VolumeTransferServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class VolumeTransferService(object):
+class VolumeTransferService:
     """Replaces the copy of a volume that its replicas use. `VolumeStatus.transfer` reports the progress.
     """
 
@@ -392,7 +392,7 @@ class VolumeTransferService(object):
             _registered_method=True)
 
 
-class VolumeScrubServiceStub(object):
+class VolumeScrubServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -408,7 +408,7 @@ class VolumeScrubServiceStub(object):
                 _registered_method=True)
 
 
-class VolumeScrubServiceServicer(object):
+class VolumeScrubServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def ScrubVolume(self, request, context):
@@ -434,7 +434,7 @@ def add_VolumeScrubServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class VolumeScrubService(object):
+class VolumeScrubService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

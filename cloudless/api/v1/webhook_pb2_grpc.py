@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import webhook_pb2 as cloudless_dot_api_dot_v1_dot_webhook__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class WebhookServiceStub(object):
+class WebhookServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -47,7 +47,7 @@ class WebhookServiceStub(object):
                 _registered_method=True)
 
 
-class WebhookServiceServicer(object):
+class WebhookServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CallWebhook(self, request, context):
@@ -85,7 +85,7 @@ def add_WebhookServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class WebhookService(object):
+class WebhookService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

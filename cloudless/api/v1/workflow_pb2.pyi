@@ -113,7 +113,7 @@ class WorkflowSchedule(_message.Message):
     timetable: ScheduleTimetable
     window_ms: int
     intervals: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: bool = ..., every_ms: _Optional[int] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., input_json: _Optional[str] = ..., times: _Optional[_Iterable[str]] = ..., timetable: _Optional[_Union[ScheduleTimetable, str]] = ..., window_ms: _Optional[int] = ..., intervals: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., concurrency: _Optional[_Union[_spec_pb2.ConcurrencyPolicy, str]] = ..., missed: _Optional[_Union[_spec_pb2.MissedRuns, str]] = ..., suspend: _Optional[bool] = ..., every_ms: _Optional[int] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., input_json: _Optional[str] = ..., times: _Optional[_Iterable[str]] = ..., timetable: _Optional[_Union[ScheduleTimetable, str]] = ..., window_ms: _Optional[int] = ..., intervals: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowStart(_message.Message):
     __slots__ = ("message", "datasets", "partitions_json")
@@ -369,7 +369,7 @@ class StepForEach(_message.Message):
     items_json: str
     parallelism: int
     fail_fast: bool
-    def __init__(self, items_json: _Optional[str] = ..., parallelism: _Optional[int] = ..., fail_fast: bool = ...) -> None: ...
+    def __init__(self, items_json: _Optional[str] = ..., parallelism: _Optional[int] = ..., fail_fast: _Optional[bool] = ...) -> None: ...
 
 class StepLoop(_message.Message):
     __slots__ = ("condition", "until", "max_rounds")
@@ -421,7 +421,7 @@ class StepInterrupt(_message.Message):
     next: str
     code: str
     keep_running: bool
-    def __init__(self, after: _Optional[str] = ..., until: _Optional[str] = ..., every: _Optional[str] = ..., message: _Optional[str] = ..., key: _Optional[str] = ..., next: _Optional[str] = ..., code: _Optional[str] = ..., keep_running: bool = ...) -> None: ...
+    def __init__(self, after: _Optional[str] = ..., until: _Optional[str] = ..., every: _Optional[str] = ..., message: _Optional[str] = ..., key: _Optional[str] = ..., next: _Optional[str] = ..., code: _Optional[str] = ..., keep_running: _Optional[bool] = ...) -> None: ...
 
 class StepSensor(_message.Message):
     __slots__ = ("every_ms", "timeout_ms", "until")
@@ -441,7 +441,7 @@ class StepCheck(_message.Message):
     name: str
     cel: str
     warn: bool
-    def __init__(self, name: _Optional[str] = ..., cel: _Optional[str] = ..., warn: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., cel: _Optional[str] = ..., warn: _Optional[bool] = ...) -> None: ...
 
 class WorkflowStep(_message.Message):
     __slots__ = ("name", "needs", "trigger", "when", "for_each", "loop", "sensor", "pool", "pool_slots", "vars_json", "job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "set_json", "switch", "fail", "end", "steps", "input_json", "output_json", "output_schema_json", "checks", "retry", "timeout_ms", "catch", "interrupts", "on_error", "on_lost", "reads", "writes", "next", "skip_on", "start_timeout_ms", "files", "batch", "max_active")
@@ -596,7 +596,7 @@ class WorkflowSpec(_message.Message):
     pause_after_failures: int
     max_active_jobs: int
     allowed_causes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., redact: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_exit: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_failure: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ..., outcome: _Optional[_Union[WorkflowOutcome, str]] = ..., start_paused: bool = ..., pause_after_failures: _Optional[int] = ..., max_active_jobs: _Optional[int] = ..., allowed_causes: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., redact: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_exit: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., on_failure: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ..., outcome: _Optional[_Union[WorkflowOutcome, str]] = ..., start_paused: _Optional[bool] = ..., pause_after_failures: _Optional[int] = ..., max_active_jobs: _Optional[int] = ..., allowed_causes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Workflow(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "generation", "version", "paused", "source")
@@ -618,7 +618,7 @@ class Workflow(_message.Message):
     version: int
     paused: bool
     source: _workflow_source_pb2.WorkflowSource
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., paused: bool = ..., source: _Optional[_Union[_workflow_source_pb2.WorkflowSource, _Mapping]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., paused: _Optional[bool] = ..., source: _Optional[_Union[_workflow_source_pb2.WorkflowSource, _Mapping]] = ...) -> None: ...
 
 class PutWorkflowRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
@@ -632,7 +632,7 @@ class PutWorkflowRequest(_message.Message):
     expected_revision: int
     dry_run: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutWorkflowResponse(_message.Message):
     __slots__ = ("workflow", "changed", "warnings")
@@ -694,7 +694,7 @@ class WatchWorkflowsResponse(_message.Message):
     deleted_name: str
     revision: int
     synced: bool
-    def __init__(self, workflow: _Optional[_Union[Workflow, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+    def __init__(self, workflow: _Optional[_Union[Workflow, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteWorkflowRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -732,7 +732,7 @@ class WorkflowVersionView(_message.Message):
     graph: bytes
     author: str
     steps: _containers.RepeatedCompositeFieldContainer[_run_pb2.WorkflowRunStep]
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., current: bool = ..., live_runs: _Optional[int] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., graph: _Optional[bytes] = ..., author: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[_run_pb2.WorkflowRunStep, _Mapping]]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., current: _Optional[bool] = ..., live_runs: _Optional[int] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., graph: _Optional[bytes] = ..., author: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[_run_pb2.WorkflowRunStep, _Mapping]]] = ...) -> None: ...
 
 class ListWorkflowVersionsRequest(_message.Message):
     __slots__ = ("namespace", "name", "page_size", "page_token")

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.api.v1 import workflow_pb2 as cloudless_dot_api_dot_v1_dot_workflow__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class WorkflowServiceStub(object):
+class WorkflowServiceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -72,7 +72,7 @@ class WorkflowServiceStub(object):
                 _registered_method=True)
 
 
-class WorkflowServiceServicer(object):
+class WorkflowServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutWorkflow(self, request, context):
@@ -168,7 +168,7 @@ def add_WorkflowServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class WorkflowService(object):
+class WorkflowService:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

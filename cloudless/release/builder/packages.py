@@ -38,7 +38,7 @@ except ImportError:  # it has no wheels for 32 bits
     libdeflate = None  # type: ignore[assignment]
 
 CHANNEL: Final = "conda-forge"
-PYTHON: Final = "3.13"
+PYTHON: Final = "3.14"
 GLIBC: Final = "2.28"  # Debian 10, Ubuntu 20.04 and RHEL 8
 MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64"}
 EXECUTABLE: Final = f"bin/python{PYTHON}"

@@ -28,7 +28,7 @@ def understood(route: IngressRoute) -> IngressRoute:
     """A copy without the mark. Raises ValueError if it has an unknown field, at any depth."""
     known = IngressRoute()
     known.CopyFrom(route)
-    known.DiscardUnknownFields()  # type: ignore[attr-defined]  # protobuf's stubs lack it
+    known.DiscardUnknownFields()
     if known.ByteSize() != route.ByteSize():
         raise ValueError("this agent does not know one of its options: upgrade the agent")
     known.protocol = known.protocol.removeprefix(_PREFIX)

@@ -121,7 +121,8 @@ class StepCompiler:
             if step.name in taken:
                 what = f"another step is named {step.name!r}"
                 self._c.report(f"spec.onExit[{index}].name", what, "rename one of the two")
-        fields = self.scope("spec", EXIT, WorkflowStep(steps=spec.on_exit), self._after_all) | {"result": None}
+        fields = self.scope("spec", EXIT, WorkflowStep(steps=spec.on_exit), self._after_all)
+        fields["result"] = None
         timeout_ms = spec.timeout_ms and max(spec.timeout_ms, _EXIT_TIMEOUT_MS_MIN)
         self.add(Node(EXIT, name="onExit", element="steps", timeout_ms=timeout_ms, **fields), position)
 

@@ -80,8 +80,8 @@ def _verified(token: Any, keys: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         if not named or jwk.get("use", "sig") != "sig" or jwk.get("alg", algorithm) != algorithm:
             continue
         try:
-            key = jwt.PyJWK(dict(jwk), algorithm).key
-            if jwk["kty"] != "RSA" or key.key_size >= _RSA_BITS_MIN:
+            key = jwt.PyJWK(dict(jwk), algorithm)
+            if jwk["kty"] != "RSA" or key.key.key_size >= _RSA_BITS_MIN:
                 return dict(jwt.decode(token, key, algorithms=[algorithm], options=unchecked))
         except (jwt.PyJWTError, ValueError, TypeError, KeyError, AttributeError, RecursionError):
             continue  # another type of key, a malformed one, or not the signer

@@ -88,11 +88,12 @@ class AccessTokenSigner:
         return principal
 
     def _encode(self, payload: dict[str, Any], key: bytes) -> str:
-        return jwt.encode(payload, key, algorithm=_ALGORITHM, headers=_HEADERS)
+        return jwt.encode(payload, jwt.Key.from_secret(key, _ALGORITHM), headers=_HEADERS)
 
     def _decode(self, text: str) -> Principal:
         try:
-            payload = jwt.decode(text, self.key(), algorithms=[_ALGORITHM], issuer=self._issuer, options=_CHECKS)
+            key = jwt.Key.from_secret(self.key(), _ALGORITHM)
+            payload = jwt.decode(text, key, algorithms=[_ALGORITHM], issuer=self._issuer, options=_CHECKS)
         except (jwt.PyJWTError, ValueError, RecursionError):
             raise _altered() from None
         # Base64 has several spellings of one signature.

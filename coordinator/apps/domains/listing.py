@@ -67,7 +67,7 @@ def remembered(records: Iterable[HostAudience], ways_in: Iterable[Way]) -> Itera
         namespace = record.metadata.namespace
         for guard in record.spec.guards:
             if guard.restricts and not guard.declared and (namespace, guard.host, guard.path) not in routed:
-                fields = _audience_fields(guard.audience) | {"address": guard.address, "host": guard.host}
+                fields = {**_audience_fields(guard.audience), "address": guard.address, "host": guard.host}
                 yield pb.Exposure(type=ways.ROUTE, namespace=namespace, app=guard.app, **fields)
 
 

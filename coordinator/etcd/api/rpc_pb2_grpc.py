@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.coordinator.etcd.api import rpc_pb2 as cloudless_dot_coordinator_dot_etcd_dot_api_dot_rpc__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class KVStub(object):
+class KVStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -57,7 +57,7 @@ class KVStub(object):
                 _registered_method=True)
 
 
-class KVServicer(object):
+class KVServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Range(self, request, context):
@@ -115,7 +115,7 @@ def add_KVServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class KV(object):
+class KV:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -227,7 +227,7 @@ class KV(object):
             _registered_method=True)
 
 
-class WatchStub(object):
+class WatchStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -243,7 +243,7 @@ class WatchStub(object):
                 _registered_method=True)
 
 
-class WatchServicer(object):
+class WatchServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Watch(self, request_iterator, context):
@@ -268,7 +268,7 @@ def add_WatchServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Watch(object):
+class Watch:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -299,7 +299,7 @@ class Watch(object):
             _registered_method=True)
 
 
-class LeaseStub(object):
+class LeaseStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -325,7 +325,7 @@ class LeaseStub(object):
                 _registered_method=True)
 
 
-class LeaseServicer(object):
+class LeaseServicer:
     """Missing associated documentation comment in .proto file."""
 
     def LeaseGrant(self, request, context):
@@ -372,7 +372,7 @@ def add_LeaseServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Lease(object):
+class Lease:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -457,7 +457,7 @@ class Lease(object):
             _registered_method=True)
 
 
-class AuthStub(object):
+class AuthStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -473,7 +473,7 @@ class AuthStub(object):
                 _registered_method=True)
 
 
-class AuthServicer(object):
+class AuthServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Authenticate(self, request, context):
@@ -498,7 +498,7 @@ def add_AuthServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Auth(object):
+class Auth:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -8,11 +8,12 @@ from typing import Final
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.core import allowance
+from cloudless.core.model import Node
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.exposure.closed import AMBIGUOUS
 from cloudless.exposure.proxies import Effective, effective
-from cloudless.resources.ingress.model import Ingress
+from cloudless.resources.ingress.model import INGRESS_LABEL, Ingress
 from cloudless.resources.proxyconfig.model import USERS_MAX, ProxyConfig, ProxyConfigSpec
 
 _KEPT_MAX: Final = 10_000
@@ -58,3 +59,8 @@ def remains_of(state: State, key: Key) -> ProxyConfigSpec | None:
         return None
     middlewares = tuple(replace(each, defined_by=None) for each in config.spec.middlewares)  # viewers can read it
     return replace(config.spec, middlewares=middlewares, removed=key[1], used_by=others)
+
+
+def is_ingress_node(node: Node) -> bool:
+    """Only an administrator or a join token sets `labels`. Those that a node reports are in `device.labels`."""
+    return node.labels.get(INGRESS_LABEL) == "true"

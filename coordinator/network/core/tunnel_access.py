@@ -13,7 +13,7 @@ from cloudless.coordinator.network.core.address_owners import has_address
 from cloudless.coordinator.network.core.endpoints import endpoints_of, entrances_of, entry_of, has_loopback
 from cloudless.coordinator.network.core.ping_targets import tcp_ports
 from cloudless.coordinator.network.core.policies import admits_process, admits_replica
-from cloudless.coordinator.network.ingress.wanted import is_ingress_node
+from cloudless.coordinator.network.core.served import is_ingress_node
 from cloudless.core import relayed
 from cloudless.core.model import Replica
 from cloudless.core.service import EVERYBODY, Service

@@ -10,11 +10,11 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, obstacles_of
 from cloudless.coordinator.network.core.policies import admits_process
-from cloudless.coordinator.network.core.served import effective_of
+from cloudless.coordinator.network.core.served import effective_of, is_ingress_node
 from cloudless.coordinator.network.core.taken_down import app_that_is_down
 from cloudless.coordinator.network.ingress.failures import Verdicts
 from cloudless.coordinator.network.ingress.state import NODES, IngressNode
-from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
+from cloudless.coordinator.network.ingress.wanted import is_present
 from cloudless.coordinator.workloads.core.waking import phase_of
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace

@@ -22,13 +22,13 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.certificates import serving
+from cloudless.coordinator.network.core.served import is_ingress_node
 from cloudless.coordinator.network.core.subnets import host_of_peer
 from cloudless.coordinator.network.ingress import table
 from cloudless.coordinator.network.ingress.listeners import Listeners, OpenChannel
 from cloudless.coordinator.network.ingress.reports import report_of
 from cloudless.coordinator.network.ingress.state import SCHEMA, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
-from cloudless.coordinator.network.ingress.wanted import is_ingress_node
 from cloudless.coordinator.network.public_hosts import public_host
 from cloudless.coordinator.sessions.role_feed import RolePeer
 from cloudless.coordinator.store.snapshotter import Snapshot

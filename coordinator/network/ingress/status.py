@@ -20,13 +20,13 @@ from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.certificates.state import find
 from cloudless.coordinator.network.core.endpoints import services_touched
-from cloudless.coordinator.network.core.served import effective_of, served
+from cloudless.coordinator.network.core.served import effective_of, is_ingress_node, served
 from cloudless.coordinator.network.ingress.backends import Backends, report_of_node
 from cloudless.coordinator.network.ingress.buckets import bucket_problems
 from cloudless.coordinator.network.ingress.policies import decide_hosts
 from cloudless.coordinator.network.ingress.state import NODES
 from cloudless.coordinator.network.ingress.users import Users
-from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
+from cloudless.coordinator.network.ingress.wanted import is_present
 from cloudless.core import allowance
 from cloudless.core.access.certificate import READY, CertificateStatus
 from cloudless.core.model import Node

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.network.core.served import served
+from cloudless.coordinator.network.core.served import is_ingress_node, served
 from cloudless.core.model import Node, NodeState
 from cloudless.core.quick import quick_frozen
 from cloudless.resources.ingress.hosts import tls_of
-from cloudless.resources.ingress.model import ACME, FABRIC, INGRESS_LABEL, NONE, SECRET
+from cloudless.resources.ingress.model import ACME, FABRIC, NONE, SECRET
 
 _RANKS: Final = {SECRET: 0, ACME: 1, FABRIC: 2}
 
@@ -33,11 +33,6 @@ def tls_hosts(state: State) -> dict[str, TlsHost]:
                 if host not in best or rank < best[host][0]:
                     best[host] = rank, TlsHost(namespace, name, source.issuer, source.secret)
     return {host: best[host][1] for host in sorted(best)}
-
-
-def is_ingress_node(node: Node) -> bool:
-    """Only an administrator or a join token sets `labels`. Those that a node reports are in `device.labels`."""
-    return node.labels.get(INGRESS_LABEL) == "true"
 
 
 def ingress_nodes(state: State) -> list[str]:

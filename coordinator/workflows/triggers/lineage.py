@@ -79,4 +79,4 @@ class Lineage:
 
 def _write(key: Key, write: records.Write) -> pb.DatasetWrite:
     step = pb.DatasetStep(namespace=key[0], workflow=key[1], step=write.step)
-    return pb.DatasetWrite(**asdict(write) | {"step": step})
+    return pb.DatasetWrite(**{**asdict(write), "step": step})

@@ -50,7 +50,7 @@ def run(directory: Path, *, counts: Sequence[int], turns: int, timeout_s: float)
     are timed in turns, because the speed of a shared machine changes from minute to minute."""
     with ExitStack() as stack:
         fabrics = [_start(stack, directory / str(count)) for count in counts]
-        figures = [_ask(fabric, count, timeout_s) | {"ms": {}} for fabric, count in zip(fabrics, counts, strict=True)]
+        figures = [{**_ask(fabric, count, timeout_s), "ms": {}} for fabric, count in zip(fabrics, counts, strict=True)]
         for _ in range(turns):
             for fabric, own in zip(fabrics, figures, strict=True):
                 turn = _ask(fabric, 0, timeout_s)

@@ -21,6 +21,7 @@ PYTHON = """#!/bin/sh
 case $1 in
   --version) echo Python 3.{minor}.0 ;;
   -c) exec {real} -S -c "import sys, sysconfig; sys.version_info = (3, {minor}); sys.modules['ensurepip'] = sys
+sys.executable = '$0'
 sysconfig.get_config_var = sysconfig.get_path = lambda _: None
 $2" ;;
   *) kill $PPID ;;
@@ -57,6 +58,19 @@ def test_setup_passes_over_a_python_that_is_too_new(tmp_path):
     assert "making .venv with Python 3.13.0" in setup_with(tmp_path, 15, 13).stderr
 
 
+def test_setup_prefers_the_version_of_the_project_and_follows_its_links(tmp_path):
+    (tmp_path / "scripts").mkdir()
+    shutil.copy(ROOT / "scripts/setup", tmp_path / "scripts")
+    (tmp_path / ".python-version").write_text("3.12\n")
+    (tmp_path / "links").mkdir()
+    real = Path(python(tmp_path / "real/python", 12))
+    real.write_text(real.read_text().replace("echo Python", "echo $0"))
+    (tmp_path / "links/python3.12").symlink_to(real)
+    environment = {"PATH": f"{tmp_path / 'links'}:{os.environ['PATH']}"}
+    done = subprocess.run([tmp_path / "scripts/setup"], env=environment, capture_output=True, text=True)
+    assert f"making .venv with {real} 3.12.0" in done.stderr
+
+
 def test_setup_names_an_environment_of_an_unsupported_python(tmp_path):
     python(tmp_path / ".venv/bin/python", 15)
     done = setup_with(tmp_path, 13)
@@ -65,14 +79,16 @@ def test_setup_names_an_environment_of_an_unsupported_python(tmp_path):
 
 @pytest.mark.parametrize("system", ["linux", "darwin"])
 @pytest.mark.parametrize("machine", ["x86_64", "arm64"])
-def test_each_package_has_one_pin_on_each_platform(system, machine):
+@pytest.mark.parametrize("version", ["3.11", "3.14"])
+def test_each_package_has_one_pin_on_each_platform(system, machine, version):
     def pins(name):
         return [Requirement(line) for line in (ROOT / "constraints" / name).read_text().splitlines()[1:]]
 
-    every, here = pins("constraints.txt"), {"sys_platform": system, "platform_machine": machine}
+    every = pins("constraints.txt")
+    here = {"sys_platform": system, "platform_machine": machine, "python_version": version}
     applying = [each.name for each in every if each.marker is None or each.marker.evaluate(here)]
     assert sorted(applying) == sorted({each.name for each in every})
-    assert set(pins("macos.txt")) <= set(every)
+    assert set(pins("older.txt")) <= set(every)
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import warnings
 from cloudless.agent.runtime.containerd.api import containers_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_containers__pb2
 from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class ContainersStub(object):
+class ContainersStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -63,7 +63,7 @@ class ContainersStub(object):
                 _registered_method=True)
 
 
-class ContainersServicer(object):
+class ContainersServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Get(self, request, context):
@@ -132,7 +132,7 @@ def add_ContainersServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Containers(object):
+class Containers:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -7,7 +7,7 @@ import warnings
 from cloudless.agent.runtime.containerd.api import content_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_content__pb2
 from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class ContentStub(object):
+class ContentStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -78,7 +78,7 @@ class ContentStub(object):
                 _registered_method=True)
 
 
-class ContentServicer(object):
+class ContentServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Info(self, request, context):
@@ -180,7 +180,7 @@ def add_ContentServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Content(object):
+class Content:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.agent.runtime.containerd.api import diff_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_diff__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class DiffStub(object):
+class DiffStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -42,7 +42,7 @@ class DiffStub(object):
                 _registered_method=True)
 
 
-class DiffServicer(object):
+class DiffServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Apply(self, request, context):
@@ -67,7 +67,7 @@ def add_DiffServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Diff(object):
+class Diff:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

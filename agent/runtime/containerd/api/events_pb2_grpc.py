@@ -7,7 +7,7 @@ import warnings
 from cloudless.agent.runtime.containerd.api import events_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_events__pb2
 from cloudless.agent.runtime.containerd.api import types_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_types__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class EventsStub(object):
+class EventsStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -43,7 +43,7 @@ class EventsStub(object):
                 _registered_method=True)
 
 
-class EventsServicer(object):
+class EventsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Subscribe(self, request, context):
@@ -68,7 +68,7 @@ def add_EventsServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Events(object):
+class Events:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.agent.runtime.containerd.api import introspection_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_introspection__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class IntrospectionStub(object):
+class IntrospectionStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -42,7 +42,7 @@ class IntrospectionStub(object):
                 _registered_method=True)
 
 
-class IntrospectionServicer(object):
+class IntrospectionServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Plugins(self, request, context):
@@ -67,7 +67,7 @@ def add_IntrospectionServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Introspection(object):
+class Introspection:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -7,7 +7,7 @@ import warnings
 from cloudless.agent.runtime.containerd.api import leases_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_leases__pb2
 from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class LeasesStub(object):
+class LeasesStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -53,7 +53,7 @@ class LeasesStub(object):
                 _registered_method=True)
 
 
-class LeasesServicer(object):
+class LeasesServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Create(self, request, context):
@@ -100,7 +100,7 @@ def add_LeasesServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Leases(object):
+class Leases:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -7,7 +7,7 @@ import warnings
 from cloudless.agent.runtime.containerd.api import namespaces_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_namespaces__pb2
 from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class NamespacesStub(object):
+class NamespacesStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -53,7 +53,7 @@ class NamespacesStub(object):
                 _registered_method=True)
 
 
-class NamespacesServicer(object):
+class NamespacesServicer:
     """Missing associated documentation comment in .proto file."""
 
     def List(self, request, context):
@@ -100,7 +100,7 @@ def add_NamespacesServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Namespaces(object):
+class Namespaces:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -6,7 +6,7 @@ import warnings
 
 from cloudless.agent.runtime.containerd.api import sandbox_store_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_sandbox__store__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -26,7 +26,7 @@ if _version_not_supported:
     )
 
 
-class StoreStub(object):
+class StoreStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -47,7 +47,7 @@ class StoreStub(object):
                 _registered_method=True)
 
 
-class StoreServicer(object):
+class StoreServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Create(self, request, context):
@@ -83,7 +83,7 @@ def add_StoreServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Store(object):
+class Store:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -7,7 +7,7 @@ import warnings
 from cloudless.agent.runtime.containerd.api import snapshots_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_snapshots__pb2
 from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class SnapshotsStub(object):
+class SnapshotsStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -73,7 +73,7 @@ class SnapshotsStub(object):
                 _registered_method=True)
 
 
-class SnapshotsServicer(object):
+class SnapshotsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Prepare(self, request, context):
@@ -164,7 +164,7 @@ def add_SnapshotsServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Snapshots(object):
+class Snapshots:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

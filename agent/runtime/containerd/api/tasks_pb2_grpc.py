@@ -7,7 +7,7 @@ import warnings
 from cloudless.agent.runtime.containerd.api import tasks_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_tasks__pb2
 from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class TasksStub(object):
+class TasksStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -98,7 +98,7 @@ class TasksStub(object):
                 _registered_method=True)
 
 
-class TasksServicer(object):
+class TasksServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Create(self, request, context):
@@ -244,7 +244,7 @@ def add_TasksServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Tasks(object):
+class Tasks:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

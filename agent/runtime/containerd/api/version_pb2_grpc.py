@@ -7,7 +7,7 @@ import warnings
 from cloudless.agent.runtime.containerd.api import version_pb2 as cloudless_dot_agent_dot_runtime_dot_containerd_dot_api_dot_version__pb2
 from google.protobuf import empty_pb2 as google_dot_protobuf_dot_empty__pb2
 
-GRPC_GENERATED_VERSION = '1.80.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -27,7 +27,7 @@ if _version_not_supported:
     )
 
 
-class VersionStub(object):
+class VersionStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -43,7 +43,7 @@ class VersionStub(object):
                 _registered_method=True)
 
 
-class VersionServicer(object):
+class VersionServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Version(self, request, context):
@@ -68,7 +68,7 @@ def add_VersionServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Version(object):
+class Version:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -61,7 +61,7 @@ def parse(text: str) -> Tree:
 def _message(data: bytes) -> _Message:
     """The fields by number. The library ships no Python classes for its messages, so all fields are unknown ones."""
     fields: _Message = {}
-    for field in UnknownFieldSet(Empty.FromString(data)):
+    for field in UnknownFieldSet(Empty.FromString(data)):  # type: ignore[attr-defined]  # iterable by index
         fields.setdefault(field.field_number, []).append(field.data)
     return fields
 

@@ -29,7 +29,7 @@ def write_archive(path: Path, base: BaseImage, added: Sequence[Path], reference:
         def blob(file: IO[bytes], media_type: str) -> dict[str, Any]:
             compression = _COMPRESSIONS.get(file.read(2), "")
             file.seek(0)
-            digest = hashlib.file_digest(file, "sha256").hexdigest()  # type: ignore[arg-type]
+            digest = hashlib.file_digest(file, "sha256").hexdigest()  # type: ignore[call-overload]
             size = file.seek(0, io.SEEK_END)
             if digest not in written:
                 written.add(digest)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import mmap
 import os
 import random
@@ -352,7 +353,8 @@ def test_a_held_clone_follows_every_kind_of_change(table: Pair, monkeypatch: pyt
                 case 1:
                     punch_hole(file, start, start + length // 4)
                 case 2:
-                    os.copy_file_range(earlier, file, 6 * MIB, 0, 0)  # brings the earlier blocks back
+                    # It brings the earlier blocks back. The Python of conda-forge lacks `os.copy_file_range`.
+                    linux.checked(linux.libc.copy_file_range(earlier, None, file, None, ctypes.c_size_t(6 * MIB), 0))
                 case _:
                     os.pwrite(file, rng.randbytes(length), start + rng.randrange(4096))
 

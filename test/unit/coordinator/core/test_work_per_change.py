@@ -169,7 +169,8 @@ def test_a_subnet_takes_as_much_work_in_a_larger_fabric():
         assert len(coordinator.state.nodes[last.node_id].network.subnets) == 1
         return count
 
-    assert work(500) - work(20) < 100  # a cached subnet saves some 60 calls; a scan would add 480 or more
+    # Both have 20 subnets in their last group of 256. A cached subnet saves some 60 calls; a scan adds 512 or more.
+    assert work(532) - work(20) < 100
 
 
 def test_a_change_of_labels_reads_the_links_only_of_an_owned_workload(monkeypatch):

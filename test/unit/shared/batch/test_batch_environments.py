@@ -214,7 +214,9 @@ def test_a_package_without_a_wheel_is_built_only_if_it_is_pure_python():
     batch = Batch(NEW, TERMUX)
     assert batch.modules(NEW) == batch.modules(TERMUX) == ["tool"]
     assert "building tool from source, for lack of a wheel" in batch.notes
-    Path("pyproject.toml").write_text("[project]\nname='p'\nversion='1'\ndependencies=['tool']")
+    Path("pyproject.toml").write_text(
+        "[project]\nname='p'\nversion='1'\nrequires-python='>=3.11'\ndependencies=['tool']"
+    )
     subprocess.run([package_tools.uv(), "lock", "-p", sys.executable, "--no-index", "-f", WHEELS], check=True)
     assert Batch(PI, requirements=Path("pyproject.toml")).modules(PI) == ["tool"]
     inline(dependencies=["compiled"])

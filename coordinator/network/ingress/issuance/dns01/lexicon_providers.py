@@ -7,7 +7,7 @@ import difflib
 from typing import Any, Final
 
 # Lexicon's public client finds the zone itself: it downloads the public suffix list, or asks the system's resolver.
-from lexicon._private.discovery import find_providers, load_provider_module
+from lexicon._private.discovery import find_missing_extras, find_providers, load_provider_module
 from lexicon.config import ConfigResolver
 
 from cloudless.coordinator.network.ingress.issuance.dns01.change import Change
@@ -38,7 +38,7 @@ def apply(change: Change, zone: str) -> None:
 
 def provider_class(name: str) -> Any:
     """Raises ValueError."""
-    usable = [each for each, installed in find_providers().items() if installed and each not in _EXCLUDED]
+    usable = [each for each in find_providers() if each not in _EXCLUDED and not find_missing_extras(each)]
     if name not in usable:
         similar = difflib.get_close_matches(name, [*usable, "rfc2136"]) or ["cloudflare", "route53", "rfc2136"]
         raise ValueError(f"the secret's key provider must name a supported provider, such as {', '.join(similar)}")
