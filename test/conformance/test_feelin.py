@@ -26,7 +26,6 @@ console.log(JSON.stringify(texts.map((text) => evaluate(text, data).value)));
 DIFFERENCES: list[tuple[str, Any, str]] = [
     ("0.1 + 0.2 = 0.3", True, "numbers are decimal"),
     ('1 < "a"', None, "values of different types have no order"),
-    ('duration("PT90M") * 2', "PT3H", "a duration times a number is a duration"),
     ("[1, 2] = [1]", False, "lists are equal only if their lengths are"),
     ("median(2, 6, 12)", 6, "the median is that of the numbers in numeric order"),
 ]

@@ -18,7 +18,7 @@ def checked(result):
 open("file", "w").close()
 attempts = {
     "link": lambda: os.link("file", "other"),
-    "memfd": lambda: open(f"/proc/self/fd/{os.memfd_create('x')}"),
+    "memfd": lambda: open(f"/proc/self/fd/{libc.memfd_create(b'x', 0)}"),
     "netlink": lambda: socket.socket(socket.AF_NETLINK, socket.SOCK_RAW).bind((0, 0)),
     "udp": lambda: socket.socket(type=socket.SOCK_DGRAM).bind(("127.0.0.1", 0)),
     "landlock": lambda: checked(libc.syscall(444, 0, 0, 1)),

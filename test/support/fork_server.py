@@ -141,12 +141,12 @@ def _server(modules: tuple[str, ...]) -> socket.socket:
             [sys.executable, "-P", "-m", __name__, *modules],
             os.environ,
             file_actions=[(os.POSIX_SPAWN_DUP2, theirs.fileno(), 0), (os.POSIX_SPAWN_DUP2, 2, 1)],
-            setsid=True,
         )
     return ours
 
 
 def _serve(modules: list[str]) -> None:
+    os.setsid()  # not through `posix_spawn`, which cannot do it in the Python of conda-forge
     before = dict(os.environ)
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # as cloudlessctl does before it imports gRPC
     gc.disable()

@@ -25,6 +25,7 @@ _CLONE_NEWNS, _MS_BIND, _MS_REC, _MS_PRIVATE = 0x20000, 0x1000, 0x4000, 0x40000
 _OPEN_TREE, _MOVE_MOUNT, _AT_FDCWD, _CLONE_WITHOUT_FOLLOWING, _FROM_DESCRIPTOR = 428, 429, -100, 0x101, 4
 _RECEIVE, _SEND, _ADD_DESCRIPTOR = 0xC050_2100, 0xC018_2101, 0x4018_2103  # SECCOMP_IOCTL_NOTIF_*
 _CONTINUE, _ADD_AND_ANSWER = 1, 2
+_MFD_CLOEXEC = 1
 _DEVICES = ("null", "zero", "full", "random", "urandom", "tty")
 
 
@@ -129,9 +130,9 @@ def _answer(listener: int) -> None:
     key, pid, _, number, _, _, _, second = struct.unpack_from("=QIIiIQQQ", request)
     if number == pyseccomp.resolve_syscall(pyseccomp.Arch.NATIVE, "memfd_create"):
         # public/te_macros grants an app `read`, `write` and `map` on such a file, but not `open`.
-        with open(os.memfd_create("android", second), "rb") as file:  # noqa: TID251
+        with open(_libc.memfd_create(b"android", second), "rb") as file:
             os.fchmod(file.fileno(), 0)
-            flags = os.O_CLOEXEC if second & os.MFD_CLOEXEC else 0
+            flags = os.O_CLOEXEC if second & _MFD_CLOEXEC else 0
             fcntl.ioctl(listener, _ADD_DESCRIPTOR, struct.pack("=QIIII", key, _ADD_AND_ANSWER, file.fileno(), 0, flags))
         return
     with open(f"/proc/{pid}/mem", "rb", buffering=0) as memory:

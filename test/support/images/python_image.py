@@ -62,6 +62,10 @@ def libraries(objects: Iterable[str]) -> tuple[str, ...]:
     object has none."""
     found: set[str] = set()
     for path in objects:
-        done = subprocess.run(["ldd", path], capture_output=True, text=True, check=False)
-        found |= set(re.findall(r"(?:=> |^\s+)(/\S+) \(0x", done.stdout, re.MULTILINE))
+        listed = subprocess.run(["ldd", path], capture_output=True, text=True, check=False).stdout
+        # An image lacks this machine's ld.so.cache, which may name libraries outside the loader's own directories.
+        if loader := re.search(r"^\s+(/\S+) \(0x", listed, re.MULTILINE):
+            command = [loader[1], "--inhibit-cache", "--list", path]
+            listed = subprocess.run(command, capture_output=True, text=True, check=False).stdout or listed
+        found |= set(re.findall(r"(?:=> |^\s+)(/\S+) \(0x", listed, re.MULTILINE))
     return tuple(sorted(found))
