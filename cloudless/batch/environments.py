@@ -25,7 +25,7 @@ from cloudless.host.python_packages.interpreter import Interpreter
 from cloudless.workflow import artifacts
 
 # The order in which a series is taken from conda-forge: the one with the most wheels first.
-_SERIES: Final = ("3.14", "3.13", "3.12", "3.15", "3.11", "3.10", "3.9", "3.8", "3.7")
+_SERIES: Final = ("3.13", "3.12", "3.14", "3.15", "3.11", "3.10", "3.9", "3.8", "3.7")
 _MTIME_S: Final = 946_684_800  # of every file, so that equal packages have one digest
 
 
