@@ -62,5 +62,6 @@ def remains_of(state: State, key: Key) -> ProxyConfigSpec | None:
 
 
 def is_ingress_node(node: Node) -> bool:
-    """Only an administrator or a join token sets `labels`. Those that a node reports are in `device.labels`."""
+    """Returns whether an administrator or a join token has given the node the label for serving ingresses."""
+    # Not `device.labels`, which the node reports itself: no node may make itself an ingress node.
     return node.labels.get(INGRESS_LABEL) == "true"
