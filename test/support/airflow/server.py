@@ -21,6 +21,7 @@ from cloudless.testing.fixtures.starting import until_started
 
 PREFIX = Path(__file__).resolve().parents[3] / "build/airflow"
 PYTHON = PREFIX / "bin/python"
+PYTHON_2 = PREFIX.with_name("airflow-2") / "bin/python"  # has Airflow 2
 ENDED = ("success", "failed")
 _PATIENCE_S = 600
 _BRISK = {
