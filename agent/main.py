@@ -29,7 +29,7 @@ import threading
 from collections.abc import Sequence
 from typing import Final, TextIO
 
-from cloudless.host import extras
+from cloudless.host import extras, function_annotations
 from cloudless.host.deferred_imports import deferred
 
 # Imported for protobuf without its C extension, for error pages of metrics, for hints on misspelt names, for shutil's
@@ -48,7 +48,12 @@ _RARELY_USED: Final = (
 )
 
 # If they are installed, structlog imports rich and greenlet (5 MiB), and cryptography imports bcrypt for SSH keys.
-with extras.required("agent"), extras.hidden("rich", "greenlet", "bcrypt"), deferred(*_RARELY_USED):
+with (
+    extras.required("agent"),
+    extras.hidden("rich", "greenlet", "bcrypt"),
+    deferred(*_RARELY_USED),
+    function_annotations.dropped(),
+):
     from cloudless.agent.assembly import Agent
     from cloudless.agent.identity import enrollment
     from cloudless.agent.owner import terms_file

@@ -29,7 +29,7 @@ import sys
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any, Final
 
-from cloudless.host import extras
+from cloudless.host import extras, function_annotations
 from cloudless.host.deferred_imports import deferred
 
 # Imported for protobuf without its C extension, for error pages of metrics, for hints on misspelt names, for shutil's
@@ -47,7 +47,12 @@ _RARELY_USED: Final = (
 )
 
 # If they are installed, structlog imports rich and greenlet, which take 5 MiB.
-with extras.required("coordinator"), extras.hidden("rich", "greenlet"), deferred(*_RARELY_USED):
+with (
+    extras.required("coordinator"),
+    extras.hidden("rich", "greenlet"),
+    deferred(*_RARELY_USED),
+    function_annotations.dropped(),
+):
     import structlog
 
     from cloudless.aio.clock import Clock, SystemClock

@@ -19,13 +19,18 @@ import msgspec
 import uvloop
 from prometheus_client import REGISTRY, Metric, ProcessCollector, disable_created_metrics, generate_latest
 
-from cloudless.host import extras, malloc_tuning
+from cloudless.host import extras, function_annotations, malloc_tuning
 from cloudless.host.deferred_imports import deferred
 from cloudless.host.tls_clients import without_system_cas
 
 # structlog imports rich if it can, for tracebacks that we render ourselves. aiohttp loads the system's CAs twice, for
 # a client that we do not use. Every import delays the request that starts this process.
-with extras.hidden("rich"), without_system_cas(), deferred("google.protobuf.internal.python_message"):
+with (
+    extras.hidden("rich"),
+    without_system_cas(),
+    deferred("google.protobuf.internal.python_message"),
+    function_annotations.dropped(),
+):
     from cloudless.agent.storage import orders
     from cloudless.agent.storage.node import StorageNode
     from cloudless.agent.storage.orders import Call, Orders, Report, Setup

@@ -80,3 +80,15 @@ import cloudless.agent.snapshots.tasks
 assert {metric.name for metric in REGISTRY.collect()} == before
 """
     assert imported(program, "cloudless.agent.subsystems.logs") == ["cloudless.agent.subsystems.logs"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("daemon", ["coordinator.main", "agent.main", "agent.storage.process"])
+def test_a_daemon_keeps_few_functions_that_compute_annotations(daemon):
+    """On Python 3.14, they would take 3 to 9 MiB."""
+    program = f"""
+import gc, types, cloudless.{daemon}
+names = [each.__name__ for each in gc.get_objects() if type(each) is types.FunctionType]
+print(names.count("__annotate__") / len(names))
+"""
+    assert float(subprocess.check_output([sys.executable, "-c", program])) < 0.15

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import typing
 from typing import Any
 
+import pytest
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message_factory import GetMessageClass
 
@@ -30,7 +33,13 @@ def accepts(hint: Any, message: Descriptor) -> bool:
     return GetMessageClass(message) in (hint, *typing.get_args(hint))
 
 
+@pytest.mark.slow
 def test_every_handler_declares_its_request_type() -> None:
+    """In a new process, because another test may have imported `coordinator.main`, which drops the annotations."""
+    assert subprocess.check_output([sys.executable, "-P", __file__], text=True) == "[]\n"
+
+
+def untyped_handlers() -> list[str]:
     untyped = []
     for servicer in (*registry.SERVICERS, registry.ENROLLMENT):
         if not servicer.service.full_name.startswith("cloudless."):
@@ -41,4 +50,8 @@ def test_every_handler_declares_its_request_type() -> None:
             request = hints.get("request") or hints.get("stream")
             if not accepts(request, servicer.service.methods_by_name[method.name].input_type):
                 untyped.append(f"{method.name}: {request}")
-    assert untyped == []
+    return untyped
+
+
+if __name__ == "__main__":
+    print(untyped_handlers())

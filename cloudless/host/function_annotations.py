@@ -1,0 +1,51 @@
+"""Frees the annotations of a daemon's functions, which only type checkers read.
+
+Since Python 3.14, each annotated function has a second function that computes its annotations, also under
+`from __future__ import annotations`. A coordinator has more than 12,000 of them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Iterator
+from importlib.machinery import SourceFileLoader
+from types import FunctionType, ModuleType
+from typing import Final
+
+# Other libraries may read their functions' annotations at run time.
+_PACKAGES: Final = frozenset({"cloudless", "aiohttp", "cryptography", "grpc", "prometheus_client", "structlog"})
+
+
+@contextlib.contextmanager
+def dropped() -> Iterator[None]:
+    """The functions of the modules that the block imports lose their annotations. Classes keep theirs.
+
+    Each module is handled as soon as it has run, so that the next one reuses the memory. Freeing it all at the end
+    would only leave gaps between live objects.
+    """
+    execute = SourceFileLoader.exec_module
+
+    def execute_and_drop(loader: SourceFileLoader, module: ModuleType) -> None:
+        execute(loader, module)
+        if module.__name__.partition(".")[0] in _PACKAGES:
+            for function in _functions(module):
+                function.__annotate__ = None  # type: ignore[attr-defined,unused-ignore]
+
+    if sys.version_info >= (3, 14):
+        SourceFileLoader.exec_module = execute_and_drop  # type: ignore[assignment,method-assign]
+    try:
+        yield
+    finally:
+        SourceFileLoader.exec_module = execute  # type: ignore[method-assign]
+
+
+def _functions(module: ModuleType) -> Iterator[FunctionType]:
+    """Yields the functions and methods that the module defines."""
+    # `isinstance` would read an attribute of a lazy proxy, and so load it.
+    members = list(vars(module).values())
+    classes = [each for each in members if issubclass(type(each), type) and each.__module__ == module.__name__]
+    for member in members + [each for cls in classes for each in vars(cls).values()]:
+        function = member.fget if type(member) is property else member
+        if type(function) is FunctionType and function.__module__ == module.__name__:
+            yield function
