@@ -9,6 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from cloudless.builtin_worker import grammars
 from cloudless.builtin_worker.exchange import JSON, OutboundClient, Response, headers_of
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.workflow.engine.ai import inference
@@ -21,6 +22,9 @@ _NO_ANSWER: Final = "NoAnswer"
 _AT_LIMIT: Final = frozenset({"length", "max_tokens", "model_length"})
 _ABORTED: Final = frozenset({"abort", "error", "insufficient_system_resource"})
 _REASONING: Final = re.compile(r"\A\s*<think>.*?(</think>|\Z)", re.DOTALL)
+# If llama.cpp cannot use the grammar that it made of a schema, it answers freely, and then fails to parse that answer.
+_UNUSABLE_GRAMMAR: Final = "Failed to parse input"
+_ABOUT_SCHEMA: Final = re.compile(rf"json.?schema|invalid schema|grammar|^{_UNUSABLE_GRAMMAR}", re.IGNORECASE)
 
 
 async def execute(task: Task, outside: OutboundClient) -> Any:
@@ -33,9 +37,9 @@ async def execute(task: Task, outside: OutboundClient) -> Any:
             raise Failed(mocked.code, mocked.message)
         return json_values.decode(mocked.output)
     talk = inference.Conversation(given)
-    task.info = talk.info
+    task.info, request = talk.info, _request(given, talk)
     while True:
-        text, usage, ending = await _ask(task, outside, given, talk)
+        text, usage, ending = await _ask(task, outside, given["provider"], request)
         counts = _count(usage.get("prompt_tokens")), _count(usage.get("completion_tokens"))
         answer = _REASONING.sub("", text).strip()
         text = text if talk.schema is None else answer
@@ -62,17 +66,22 @@ def _require_whole(task: Task, ending: str) -> None:
         raise Failed("AnswerTruncated", f"the answer was cut off by {cause}")
 
 
-async def _ask(
-    task: Task, outside: OutboundClient, given: Mapping[str, Any], talk: inference.Conversation
-) -> tuple[str, Mapping[str, Any], str]:
-    """The text of the answer, its token counts, and its `finish_reason` or "refusal"."""
-    provider = given["provider"]
+def _request(given: Mapping[str, Any], talk: inference.Conversation) -> dict[str, Any]:
+    """All tries share the request, so that none repeats what the server has refused."""
     request = {"model": talk.info.get("model", ""), "messages": talk.messages}
     for ours, theirs in (("temperature", "temperature"), ("maxTokens", "max_tokens")):
         if given.get(ours) is not None:
             request[theirs] = given[ours]
     if talk.schema is not None:
-        request["response_format"] = {"type": "json_schema", "json_schema": {"name": "answer", "schema": talk.schema}}
+        schema = grammars.with_plain_patterns(talk.schema)
+        request["response_format"] = {"type": "json_schema", "json_schema": {"name": "answer", "schema": schema}}
+    return request
+
+
+async def _ask(
+    task: Task, outside: OutboundClient, provider: Mapping[str, Any], request: dict[str, Any]
+) -> tuple[str, Mapping[str, Any], str]:
+    """The text of the answer, its token counts, and its `finish_reason` or "refusal"."""
     headers = headers_of(task, {}) | {"content-type": JSON, "accept": JSON}
     del headers["idempotency-key"]  # a server that honours it would repeat the rejected answer
     base, mark, query = provider["url"].partition("?")
@@ -86,19 +95,35 @@ async def _ask(
             code = inference.UNAVAILABLE if answer.transient else "ProviderRefused"
             # An authentication error may quote part of the key.
             detail = "" if answer.status in (401, 403) else task.redacted(_error_of(answer))[:_DETAIL_CHARS_MAX]
+            if _refuses_schema(request, answer):
+                # The rest of llama.cpp's message is the model's answer, which may have masked data.
+                cause = "it could not make a grammar of it" if detail.startswith(_UNUSABLE_GRAMMAR) else detail
+                message = f"{who} refused the step's schema: {' '.join(cause.split())}; simplify the schema"
+                raise Failed("ProviderRefused", message, permanent=True)
             if b'"insufficient_quota"' in answer.body:  # comes with status 429, but waiting does not help
                 raise Failed("ProviderRefused", f"the quota at {who} is used up: {detail}".rstrip(": "), permanent=True)
             raise answer.failure(who, code=code, detail=detail)
 
 
+def _refuses_schema(request: dict[str, Any], answer: Response) -> bool:
+    is_refusal = answer.status in (400, 422, 500) and "response_format" in request
+    return is_refusal and _ABOUT_SCHEMA.search(_error_of(answer)) is not None
+
+
 def _adapt(request: dict[str, Any], answer: Response) -> bool:
-    """Changes a field that the server refuses by name. The system message has the schema too."""
-    if answer.status not in (400, 422):
+    """Changes a field that the server refuses by name, or leaves out the patterns of a schema that it refuses. The
+    system message has the whole schema too."""
+    if answer.status in (400, 422):
+        if "max_tokens" in request and b"max_completion_tokens" in answer.body:
+            request["max_completion_tokens"] = request.pop("max_tokens")
+            return True
+        if b"response_format" in answer.body and request.pop("response_format", None) is not None:
+            return True
+    if not _refuses_schema(request, answer):
         return False
-    if "max_tokens" in request and b"max_completion_tokens" in answer.body:
-        request["max_completion_tokens"] = request.pop("max_tokens")
-        return True
-    return b"response_format" in answer.body and request.pop("response_format", None) is not None
+    stated = request["response_format"]["json_schema"]
+    refused, stated["schema"] = stated["schema"], grammars.without_patterns(stated["schema"])
+    return bool(stated["schema"] != refused)
 
 
 def _completion(task: Task, answer: Response, who: str) -> tuple[str, Mapping[str, Any], str]:

@@ -5,6 +5,7 @@ The built-in worker and `workflow test` both drive it, so that they cannot diffe
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -12,12 +13,16 @@ from typing import Any, Final
 
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.ai import mock_ai
+from cloudless.workflow.engine.payloads import masking
 from cloudless.workflow.engine.values import json_values, schemas
 
 TRIES: Final = 3
 OFF_SCHEMA: Final = "AnswerOffSchema"  # the error codes of the step
 UNAVAILABLE: Final = "ProviderUnavailable"
 
+# The info of an attempt may have 8 KiB.
+_REJECTED_BYTES_MAX: Final = 1500
+_REASON_CHARS_MAX: Final = 200
 _FENCE: Final = re.compile(r"\A```[a-zA-Z]{0,10}\n(.*)```\Z", re.DOTALL)
 
 
@@ -36,6 +41,20 @@ def task_of(given: Mapping[str, Any]) -> Mapping[str, Any]:
     if given["provider"].get("type") == "mock" and "model" in task:
         task["provider"] = {**given["provider"], "mode": task.pop("model")}
     return task
+
+
+def _for_history(text: str) -> dict[str, Any]:
+    """A small JSON answer is kept as a value, in which a mask finds fields. Of any other, the start is kept."""
+    if len(text) <= _REJECTED_BYTES_MAX:
+        with contextlib.suppress(InvalidArgument):
+            answer = json_values.decode(json_values.canonical(_FENCE.sub(r"\1", text.strip()) or "?", "the answer"))
+            # It must be able to lie as deep as it does in a history record.
+            if json_values.size(json_values.checked([[[[answer]]]], "the answer")) <= _REJECTED_BYTES_MAX:
+                return {"answer": answer}
+    start = text[:_REJECTED_BYTES_MAX].encode(errors="replace").decode()
+    while json_values.size(json_values.encode(start)) > _REJECTED_BYTES_MAX:
+        start = start[: len(start) * 9 // 10]
+    return {masking.UNSTRUCTURED: start if len(start) == len(text) else f"{start}…"}
 
 
 class Conversation:
@@ -75,6 +94,8 @@ class Conversation:
             if not self.violation:
                 self.output = output
                 return True
+        rejected = {**_for_history(text), "reason": self.violation[:_REASON_CHARS_MAX]}
+        self.info.setdefault("rejected", []).append(rejected)
         self.messages.append({"role": "assistant", "content": text})
         self.messages.append({"role": "user", "content": f"That was rejected: {self.violation}. Answer again."})
         return bool(self.info["tries"] >= TRIES)

@@ -15,6 +15,8 @@ from cloudless.workflow.engine.payloads import redaction
 from cloudless.workflow.engine.values import json_values
 
 MASKED: Final = redaction.MASKED
+# The field for text that any mask hides whole, because it may have broken JSON or half of a masked value.
+UNSTRUCTURED: Final = "rejectedText"
 COPY_CHARS_MIN: Final = 4  # a shorter value would match unrelated text
 _COPIES_BYTES_MAX: Final = 128 * 2**10  # above it, all text is masked
 _PATTERN_BYTES_MAX: Final = 64 * 2**20
@@ -78,7 +80,7 @@ class Mask:
         allowance.spend(1)
         if isinstance(value, dict):
             return {
-                self.text(name): MASKED if name.casefold() in self._names else self.value(each)
+                self.text(name): MASKED if name.casefold() in self._names or name == UNSTRUCTURED else self.value(each)
                 for name, each in value.items()
             }
         if isinstance(value, list):

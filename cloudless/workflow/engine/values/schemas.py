@@ -92,14 +92,14 @@ def _shown(rule: Any) -> str:
     return text if len(text) <= _SHOWN_CHARS_MAX else text[:_SHOWN_CHARS_MAX] + "..."
 
 
-def _subschemas(schema: Any, path: _Path = ()) -> Iterator[tuple[_Path, Any]]:
+def subschemas(schema: Any, path: _Path = ()) -> Iterator[tuple[_Path, Any]]:
     yield path, schema
     for keyword, held in schema.items() if isinstance(schema, dict) else ():
         if keyword in _HOLD_ONE:
-            yield from _subschemas(held, (*path, keyword))
+            yield from subschemas(held, (*path, keyword))
         elif isinstance(held, list if keyword in _HOLD_LIST else dict if keyword in _HOLD_MAP else ()):
             for key, each in held.items() if isinstance(held, dict) else enumerate(held):
-                yield from _subschemas(each, (*path, keyword, str(key)))
+                yield from subschemas(each, (*path, keyword, str(key)))
 
 
 @lru_cache(128)
@@ -110,7 +110,7 @@ def _loaded(text: str) -> tuple[Any, frozenset[str]]:
     schema = json.loads(text)
     if not isinstance(schema, dict | bool):
         raise ExpressionError("a schema is an object, such as {type: string}")
-    parts = dict(_subschemas(schema))
+    parts = dict(subschemas(schema))
     if len(parts) > SUBSCHEMAS_MAX:
         raise ExpressionError(f"the schema has {len(parts):,} subschemas; the limit is {SUBSCHEMAS_MAX:,}")
     used = {keyword for part in parts.values() if isinstance(part, dict) for keyword in part}
@@ -152,7 +152,7 @@ def _check_keywords(text: str) -> int:
     try:
         if (error := library.first_error(library.META, schema, meter)) is not None:
             raise ExpressionError(f"{_place(tuple(map(str, error.path)))} is not valid in JSON Schema 2020-12")
-        for path, part in _subschemas(schema):
+        for path, part in subschemas(schema):
             if isinstance(part, dict):
                 _check_patterns(path, part, meter)
         # Finds the usual reference that leads back to itself.

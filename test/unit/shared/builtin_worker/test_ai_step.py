@@ -10,9 +10,11 @@ import pytest
 
 from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.task import Failed, Task
-from cloudless.builtin_worker.worker import outcome
+from cloudless.builtin_worker.worker import INFO_BYTES_MAX, outcome
 from cloudless.testing.network.web_server import Reply, completion, web_server
 from cloudless.workflow.engine.ai import inference, mock_ai
+from cloudless.workflow.engine.payloads.masking import Mask
+from cloudless.workflow.engine.values import json_values
 
 SCHEMA = {"type": "object", "required": ["n"], "properties": {"n": {"type": "integer"}}}
 MOCK = {"name": "mock", "type": "mock"}
@@ -75,6 +77,7 @@ async def test_a_rejected_answer_is_asked_for_again_and_all_tokens_count() -> No
     output, info, sent = await ask(*replies, schema=SCHEMA, promptName="count", promptVersion=2)
     assert output == {"n": 3}
     names = {"provider": "llm", "model": "small", "promptName": "count", "promptVersion": 2}
+    assert [each.keys() - {"reason"} for each in info.pop("rejected")] == [{"rejectedText"}, {"answer"}]
     assert info == names | {"tries": 3, "promptTokens": 21, "completionTokens": 9}
     assert sent[0]["response_format"]["json_schema"]["schema"] == SCHEMA
     assert [each["role"] for each in sent[2]["messages"]] == ["system", "user", *["assistant", "user"] * 2]
@@ -83,6 +86,72 @@ async def test_a_rejected_answer_is_asked_for_again_and_all_tokens_count() -> No
 async def test_three_rejected_answers_fail_the_attempt() -> None:
     failure, info, _ = await ask(*[completion("{}")] * 3, schema=SCHEMA)
     assert (failure.code, failure.permanent, info["promptTokens"]) == ("AnswerOffSchema", False, 21)
+
+
+async def test_the_history_keeps_rejected_answers_without_secrets_and_masked_data() -> None:
+    answers = '{"n": "sk-123456", "iban": "DE02"}', '{"iban": "DE02", "n": sk-123456', '{"n": 1}'
+    _, info, _ = await ask(*map(completion, answers), schema=SCHEMA)
+    first, second = info["rejected"]
+    assert (first["answer"], first["reason"][:4]) == ({"n": "[redacted]", "iban": "DE02"}, "$.n ")
+    assert second["rejectedText"] == '{"iban": "DE02", "n": [redacted]'
+    assert "DE02" not in Mask(["iban"]).json(json_values.encode(info))
+
+
+@pytest.mark.parametrize(
+    "answer", ["\x01" * 9000, "語" * 9000, json.dumps(["x"] * 9000), "[" * 62 + "]" * 62, "\ud800"]
+)
+async def test_rejected_answers_fit_into_the_history(answer: str) -> None:
+    _, info, _ = await ask(*[completion(answer)] * 3, schema=SCHEMA)
+    assert len(info["rejected"]) == 3
+    assert json_values.size(json_values.checked({"info": info}, "info")) < INFO_BYTES_MAX
+
+
+def coded(pattern: str) -> dict[str, Any]:
+    """The property named `pattern` is data, and so is the example."""
+    properties = {"code": {"type": "string", "pattern": pattern}, "pattern": {"type": "string"}}
+    return {"type": "object", "properties": properties, "examples": [{"pattern": r"\d"}]}
+
+
+def schema_in(request: dict[str, Any]) -> Any:
+    return request["response_format"]["json_schema"]["schema"]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "sent"),
+    [
+        (r"^\d{5}$", "^[0-9]{5}$"),
+        (r"^[\w\.\-]+\@\w\.\s$", r"^[0-9A-Za-z_.\x2d]+@[0-9A-Za-z_]\.[ \t\n\r]$"),
+        (r"^\\d\[\d[\]\d]$", r"^\\d\[[0-9][\]0-9]$"),
+    ],
+)
+async def test_the_server_gets_patterns_without_shorthands(pattern: str, sent: str) -> None:
+    _, _, (request,) = await ask(completion("{}"), schema=coded(pattern))
+    assert schema_in(request) == coded(sent)
+
+
+UNPARSED = Reply(500, {"error": {"message": "Failed to parse input at pos 22: It is DE02."}})
+
+
+async def test_a_pattern_that_the_server_refuses_is_checked_by_the_step_alone() -> None:
+    answers = completion('{"code": "x"}'), completion('{"code": "x1"}')
+    output, _, sent = await ask(UNPARSED, *answers, schema=coded("[0-9]"))
+    assert output == {"code": "x1"}
+    assert ["pattern" in schema_in(each)["properties"]["code"] for each in sent] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("reply", "cause"),
+    [(UNPARSED, "it could not make a grammar of it"), (Reply(400, {"error": "Bad\nJSON schema"}), "Bad JSON schema")],
+)
+async def test_a_refusal_of_the_schema_is_named_and_not_repeated(reply: Reply, cause: str) -> None:
+    failure, _, _ = await ask(reply, schema=SCHEMA)
+    assert (failure.code, failure.permanent) == ("ProviderRefused", True)
+    assert failure.message == f"provider llm refused the step's schema: {cause}; simplify the schema"
+
+
+async def test_another_server_error_is_no_refusal_of_the_schema() -> None:
+    failure, _, _ = await ask(Reply(500, {"error": "out of memory"}), schema=coded("^a$"))
+    assert (failure.code, failure.permanent) == ("ProviderUnavailable", False)
 
 
 async def test_fields_that_a_server_refuses_by_name_are_replaced() -> None:

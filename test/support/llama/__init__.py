@@ -1,0 +1,1 @@
+"""A real llama-server with a small model, for the tests of AI steps."""
