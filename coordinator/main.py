@@ -75,6 +75,7 @@ EXIT_ADDRESS_IN_USE = 3
 EXIT_DIRECTORY_IN_USE = 4
 EXIT_DAMAGED = 5
 EXIT_REMOVED = 6
+_MEMORY_MIB_MIN: Final = 700  # a device with 1 GiB reports more, and one with 512 MiB less
 
 log = structlog.get_logger(__name__)
 
@@ -94,6 +95,7 @@ def run(argv: Sequence[str], environment: Mapping[str, str]) -> int:
         _say(f"{PROGRAM}: {error}")
         return exit_code(error)
     _allow_many_connections()
+    _warn_of_little_memory(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2**20)
     malloc_tuning.limit_arenas()
     try:
         _runner()(_serve(config, SystemClock()))
@@ -120,6 +122,15 @@ def _check(config: CoordinatorConfig) -> None:
 
         Keys(config.store.etcd.prefix)
         EtcdClient(config.store.etcd)  # reads the certificates; connects only when it is used
+
+
+def _warn_of_little_memory(memory_mib: int) -> None:
+    if 0 < memory_mib < _MEMORY_MIB_MIN:
+        log.warning(
+            "coordinator.little_memory",
+            cause=f"this device has {memory_mib}Mi of memory; beside apps or a bucket under load, writes can stall",
+            remedy="run the coordinator on a device with 1Gi, or the apps and buckets on another node",
+        )
 
 
 def _allow_many_connections() -> None:
