@@ -33,6 +33,7 @@ IN_MEMORY = {
     "integration/test_agent_enrolling.py",
     "integration/test_api_tokens.py",
     "integration/test_second_factor.py",
+    "integration/test_approval_links.py",
     "integration/test_apps_api.py",
     "integration/test_audiences.py",
     "integration/test_audit_log.py",

@@ -18,7 +18,7 @@ from typing import Any, Final
 from cloudless.builtin_worker.exchange import JSON, OutboundClient, cause_of, headers_of
 from cloudless.builtin_worker.task import INVALID_REQUEST, Failed, Task
 from cloudless.notifications.services import service_of
-from cloudless.notifications.tasks import TaskMessage, task_message
+from cloudless.notifications.tasks import ANSWER_CODE, NO_ADDRESS, NO_ADDRESS_MESSAGE, TaskMessage, task_message
 from cloudless.notifications.text import literal
 from cloudless.workflow.engine.values import json_values
 
@@ -29,10 +29,21 @@ _ADDRESS: Final = re.compile(r"[A-Za-z0-9.!#$%&'*+/=^_`{|}~-]{1,64}@[A-Za-z0-9-]
 
 
 async def execute(task: Task, outside: OutboundClient) -> None:
-    message = task_message(task.input)
+    code = task.secrets.get(ANSWER_CODE, "")
+    message = task_message(task.input, code)
     if "mail" in task.input:
-        await _mail(task, message.subject, message.text, outside.tls)
-        return
+        await _mail(task, message.subject, _lines(message.title, message.text, message.link), outside.tls)
+    else:
+        await _post(task, message, outside)
+    if code and not message.link:
+        raise Failed(NO_ADDRESS, NO_ADDRESS_MESSAGE, permanent=True)
+
+
+def _lines(*parts: str) -> str:
+    return "\n".join(part for part in parts if part)
+
+
+async def _post(task: Task, message: TaskMessage, outside: OutboundClient) -> None:
     url, who = task.secrets.get("url") or task.input["webhook"]["url"], "the webhook"
     body = _payload(url, message)
     headers = headers_of(task, {}) | {"content-type": JSON}
@@ -44,11 +55,14 @@ async def execute(task: Task, outside: OutboundClient) -> None:
 
 def _payload(url: str, message: TaskMessage) -> dict[str, Any]:
     service = found.name if (found := service_of(url)) else ""
+    whole = {"title": "", "text": _lines(message.title, message.text), "link": message.link}
     if service == "discord" and not url.partition("?")[0].rstrip("/").endswith("/slack"):
-        return {"content": literal(service, title="", text=message.text)[1], "allowed_mentions": {"parse": []}}
+        return {"content": literal(service, **whole)[1], "allowed_mentions": {"parse": []}}
     if service == "googlechat":  # it refuses unknown fields
-        return {"text": literal(service, title="", text=message.text)[1]}
-    return {"text": message.text, **message.facts}  # Slack and Mattermost show `text`
+        return {"text": literal(service, **whole)[1]}
+    # Slack and Mattermost show `text` as markup. The author may have used that in the message, but not in the title.
+    title = literal("slack" if service == "slack" else "discord", title="", text=message.title)[1]
+    return {"text": _lines(title, message.text, message.link), **message.facts}
 
 
 async def _mail(task: Task, subject: str, text: str, tls: ssl.SSLContext) -> None:

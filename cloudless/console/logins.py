@@ -1,4 +1,4 @@
-"""Begins and ends sessions. Only these routes and the pages themselves are served without one."""
+"""Begins and ends sessions. Only these routes, those of `approvals` and the pages are served without one."""
 
 from __future__ import annotations
 

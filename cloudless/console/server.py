@@ -11,7 +11,18 @@ from typing import Final
 import structlog
 from aiohttp import web
 
-from cloudless.console import access, account, api_calls, guards, joining, logins, sessions, streams, terminal
+from cloudless.console import (
+    access,
+    account,
+    api_calls,
+    approvals,
+    guards,
+    joining,
+    logins,
+    sessions,
+    streams,
+    terminal,
+)
 from cloudless.console.exchange import Exchange, refusal
 from cloudless.console.host import Host
 from cloudless.console.sockets import Hello, Sockets
@@ -62,6 +73,8 @@ _WITHOUT_SESSION: Final = {
     ("POST", "login"): logins.log_in,
     ("POST", "login:inspect"): logins.inspect,
     ("POST", "login:oidc"): logins.start_oidc,
+    ("POST", "approval:inspect"): approvals.inspect,
+    ("POST", "approval:decide"): approvals.decide,
 }
 
 

@@ -46,7 +46,7 @@ EXPECTED = {
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
         GetWorkflow ListWorkflows WatchWorkflows ListWorkflowVersions GetWorkflowVersion
         GetTriggers ListPipelines ListBackfills
-        ListPools ListDatasets GetLineage ListDags SearchDagRuns ListTaskInstances ListBatchNodes
+        ListPools ListDatasets GetLineage GetDatasetHistory ListDags SearchDagRuns ListTaskInstances ListBatchNodes
     """,
     "operator": """
         CreateWorkload UpdateWorkload ApplyWorkloads DeleteWorkload ScaleWorkload RestartWorkload ControlRollout
@@ -121,6 +121,7 @@ EXPECTED = {
     "anyone": """
         GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin
         ExchangeCiToken NotifyAppPush CallPublicWebhook InspectLogin AcceptInvitation LogInWithPassword
+        InspectApprovalLink DecideByApprovalLink
     """,
 }
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}

@@ -405,3 +405,19 @@ async def test_a_rest_connector_reads_its_secret_and_raises_a_business_error(fab
         await fabric.step(run_id, "succeeded")
     assert [each.headers["key"] for each in web.requests] == ["open-sesame"]
     assert (await fabric.client.runs.get(run_id)).output == {"why": "sold"}
+
+
+async def test_the_worker_posts_an_approvals_title_and_its_answer_link(fabric: Fabric, web: WebServer) -> None:
+    await fabric.add_node(builtin.FEATURE)
+    web.routes["/hook"] = lambda _: Reply(200)
+    approval = {"title": "Pay *Ann*?", "answerByLink": True, "notify": [{"webhook": f"{web.url}/hook"}]}
+    run_id = await fabric.start({"name": "review", "approval": approval})
+    async with fabric.worker():
+        sent = (await eventually(lambda: web.requests, what="the message"))[0].json
+    console = f"https://{fabric.c.coordinator.rpc.http_address}"
+    assert (sent["title"], sent["page"]) == ("Pay *Ann*?", f"{console}/tasks/default/{run_id}/{sent['token']}")
+    assert sent["text"].startswith("Pay \\*Ann\\*?\n")
+    assert sent["text"].endswith(f"once.\n{sent['answerLink']}")
+    code = sent["answerLink"].removeprefix(f"{console}/approval#code=")
+    await fabric.c.call("DecideByApprovalLink", "", code=code, approved=True)
+    await fabric.step(run_id, "succeeded")

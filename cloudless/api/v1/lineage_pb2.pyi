@@ -114,3 +114,33 @@ class GetLineageResponse(_message.Message):
     truncated: bool
     now_ms: int
     def __init__(self, dataset: _Optional[_Union[Dataset, _Mapping]] = ..., upstream: _Optional[_Iterable[_Union[LineageEdge, _Mapping]]] = ..., downstream: _Optional[_Iterable[_Union[LineageEdge, _Mapping]]] = ..., related: _Optional[_Iterable[_Union[Dataset, _Mapping]]] = ..., truncated: _Optional[bool] = ..., now_ms: _Optional[int] = ...) -> None: ...
+
+class GetDatasetHistoryRequest(_message.Message):
+    __slots__ = ("namespace", "all_namespaces", "dataset")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    DATASET_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    all_namespaces: bool
+    dataset: str
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: _Optional[bool] = ..., dataset: _Optional[str] = ...) -> None: ...
+
+class DatasetHistoryEntry(_message.Message):
+    __slots__ = ("write", "succeeded", "age_ms")
+    WRITE_FIELD_NUMBER: _ClassVar[int]
+    SUCCEEDED_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    write: DatasetWrite
+    succeeded: bool
+    age_ms: int
+    def __init__(self, write: _Optional[_Union[DatasetWrite, _Mapping]] = ..., succeeded: _Optional[bool] = ..., age_ms: _Optional[int] = ...) -> None: ...
+
+class GetDatasetHistoryResponse(_message.Message):
+    __slots__ = ("entries", "truncated", "now_ms")
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    TRUNCATED_FIELD_NUMBER: _ClassVar[int]
+    NOW_MS_FIELD_NUMBER: _ClassVar[int]
+    entries: _containers.RepeatedCompositeFieldContainer[DatasetHistoryEntry]
+    truncated: bool
+    now_ms: int
+    def __init__(self, entries: _Optional[_Iterable[_Union[DatasetHistoryEntry, _Mapping]]] = ..., truncated: _Optional[bool] = ..., now_ms: _Optional[int] = ...) -> None: ...

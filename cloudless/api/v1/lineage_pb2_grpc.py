@@ -46,6 +46,11 @@ class LineageServiceStub:
                 request_serializer=cloudless_dot_api_dot_v1_dot_lineage__pb2.GetLineageRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_lineage__pb2.GetLineageResponse.FromString,
                 _registered_method=True)
+        self.GetDatasetHistory = channel.unary_unary(
+                '/cloudless.api.v1.LineageService/GetDatasetHistory',
+                request_serializer=cloudless_dot_api_dot_v1_dot_lineage__pb2.GetDatasetHistoryRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_lineage__pb2.GetDatasetHistoryResponse.FromString,
+                _registered_method=True)
 
 
 class LineageServiceServicer:
@@ -65,6 +70,13 @@ class LineageServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetDatasetHistory(self, request, context):
+        """Lists the writes of a dataset and their quality checks, newest first, from the latest runs that are still kept.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LineageServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -77,6 +89,11 @@ def add_LineageServiceServicer_to_server(servicer, server):
                     servicer.GetLineage,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_lineage__pb2.GetLineageRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_lineage__pb2.GetLineageResponse.SerializeToString,
+            ),
+            'GetDatasetHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetDatasetHistory,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_lineage__pb2.GetDatasetHistoryRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_lineage__pb2.GetDatasetHistoryResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -134,6 +151,33 @@ class LineageService:
             '/cloudless.api.v1.LineageService/GetLineage',
             cloudless_dot_api_dot_v1_dot_lineage__pb2.GetLineageRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_lineage__pb2.GetLineageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetDatasetHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.LineageService/GetDatasetHistory',
+            cloudless_dot_api_dot_v1_dot_lineage__pb2.GetDatasetHistoryRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_lineage__pb2.GetDatasetHistoryResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -228,6 +228,36 @@ class DecideHumanTaskResponse(_message.Message):
     phase: str
     def __init__(self, step: _Optional[str] = ..., phase: _Optional[str] = ...) -> None: ...
 
+class InspectApprovalLinkRequest(_message.Message):
+    __slots__ = ("code",)
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    code: str
+    def __init__(self, code: _Optional[str] = ...) -> None: ...
+
+class InspectApprovalLinkResponse(_message.Message):
+    __slots__ = ("title", "input_json", "deadline_ms")
+    TITLE_FIELD_NUMBER: _ClassVar[int]
+    INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
+    DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
+    title: str
+    input_json: str
+    deadline_ms: int
+    def __init__(self, title: _Optional[str] = ..., input_json: _Optional[str] = ..., deadline_ms: _Optional[int] = ...) -> None: ...
+
+class DecideByApprovalLinkRequest(_message.Message):
+    __slots__ = ("code", "approved", "comment")
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    APPROVED_FIELD_NUMBER: _ClassVar[int]
+    COMMENT_FIELD_NUMBER: _ClassVar[int]
+    code: str
+    approved: bool
+    comment: str
+    def __init__(self, code: _Optional[str] = ..., approved: _Optional[bool] = ..., comment: _Optional[str] = ...) -> None: ...
+
+class DecideByApprovalLinkResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class TaskAttempt(_message.Message):
     __slots__ = ("run_id", "token", "attempt", "key")
     RUN_ID_FIELD_NUMBER: _ClassVar[int]

@@ -67,6 +67,16 @@ class HumanTaskServiceStub:
                 request_serializer=cloudless_dot_api_dot_v1_dot_task__pb2.DecideHumanTaskRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_task__pb2.DecideHumanTaskResponse.FromString,
                 _registered_method=True)
+        self.InspectApprovalLink = channel.unary_unary(
+                '/cloudless.api.v1.HumanTaskService/InspectApprovalLink',
+                request_serializer=cloudless_dot_api_dot_v1_dot_task__pb2.InspectApprovalLinkRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_task__pb2.InspectApprovalLinkResponse.FromString,
+                _registered_method=True)
+        self.DecideByApprovalLink = channel.unary_unary(
+                '/cloudless.api.v1.HumanTaskService/DecideByApprovalLink',
+                request_serializer=cloudless_dot_api_dot_v1_dot_task__pb2.DecideByApprovalLinkRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_task__pb2.DecideByApprovalLinkResponse.FromString,
+                _registered_method=True)
 
 
 class HumanTaskServiceServicer:
@@ -115,6 +125,20 @@ class HumanTaskServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def InspectApprovalLink(self, request, context):
+        """Returns the approval that an answer link is for. The link's code is the only credential.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DecideByApprovalLink(self, request, context):
+        """Approves or rejects with the code of an answer link, which works once. The step's output has `by: link`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_HumanTaskServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -147,6 +171,16 @@ def add_HumanTaskServiceServicer_to_server(servicer, server):
                     servicer.DecideHumanTask,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_task__pb2.DecideHumanTaskRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_task__pb2.DecideHumanTaskResponse.SerializeToString,
+            ),
+            'InspectApprovalLink': grpc.unary_unary_rpc_method_handler(
+                    servicer.InspectApprovalLink,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_task__pb2.InspectApprovalLinkRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_task__pb2.InspectApprovalLinkResponse.SerializeToString,
+            ),
+            'DecideByApprovalLink': grpc.unary_unary_rpc_method_handler(
+                    servicer.DecideByApprovalLink,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_task__pb2.DecideByApprovalLinkRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_task__pb2.DecideByApprovalLinkResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -313,6 +347,60 @@ class HumanTaskService:
             '/cloudless.api.v1.HumanTaskService/DecideHumanTask',
             cloudless_dot_api_dot_v1_dot_task__pb2.DecideHumanTaskRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_task__pb2.DecideHumanTaskResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def InspectApprovalLink(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.HumanTaskService/InspectApprovalLink',
+            cloudless_dot_api_dot_v1_dot_task__pb2.InspectApprovalLinkRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_task__pb2.InspectApprovalLinkResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DecideByApprovalLink(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.HumanTaskService/DecideByApprovalLink',
+            cloudless_dot_api_dot_v1_dot_task__pb2.DecideByApprovalLinkRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_task__pb2.DecideByApprovalLinkResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -298,14 +298,16 @@ class FormStep(_message.Message):
     def __init__(self, title: _Optional[str] = ..., schema_json: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., notify: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ...) -> None: ...
 
 class ApprovalStep(_message.Message):
-    __slots__ = ("title", "approvers", "notify")
+    __slots__ = ("title", "approvers", "notify", "answer_by_link")
     TITLE_FIELD_NUMBER: _ClassVar[int]
     APPROVERS_FIELD_NUMBER: _ClassVar[int]
     NOTIFY_FIELD_NUMBER: _ClassVar[int]
+    ANSWER_BY_LINK_FIELD_NUMBER: _ClassVar[int]
     title: str
     approvers: _containers.RepeatedScalarFieldContainer[str]
     notify: _containers.RepeatedCompositeFieldContainer[StepNotification]
-    def __init__(self, title: _Optional[str] = ..., approvers: _Optional[_Iterable[str]] = ..., notify: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ...) -> None: ...
+    answer_by_link: bool
+    def __init__(self, title: _Optional[str] = ..., approvers: _Optional[_Iterable[str]] = ..., notify: _Optional[_Iterable[_Union[StepNotification, _Mapping]]] = ..., answer_by_link: _Optional[bool] = ...) -> None: ...
 
 class PromptReference(_message.Message):
     __slots__ = ("name", "version")

@@ -78,8 +78,9 @@ class _Steps:
         return self._add(name, "form", {"schema": schema, **own}, fields)
 
     def approval(self, name: str, approvers: Sequence[_Text] | None = None, **fields: Any) -> StepBuilder:
-        """Also takes `title` and `notify`."""
-        return self._add(name, "approval", _given(approvers=approvers) | _taken(fields, "title", "notify"), fields)
+        """Also takes `title`, `notify` and `answer_by_link`."""
+        own = _taken(fields, "title", "notify", "answer_by_link")
+        return self._add(name, "approval", _given(approvers=approvers) | own, fields)
 
     def ai(self, name: str, provider: str, prompt: _Text | None = None, **fields: Any) -> StepBuilder:
         """Also takes `model`, `system`, `prompt_ref`, `schema`, `temperature` and `max_tokens`."""

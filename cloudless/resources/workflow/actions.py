@@ -13,6 +13,7 @@ from cloudless.resources.workflow.checker import Checker
 from cloudless.resources.workflow.job_rules import batch_work, job_work
 from cloudless.resources.workflow.model import StepInterrupt, WaitStep, WorkflowSpec, WorkflowStep
 from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model.builtin import ANSWER_BY_LINK
 from cloudless.workflow.engine.model.graph import (
     Assignment,
     Executor,
@@ -117,13 +118,16 @@ def _work(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec, namespa
         return _human(c, path, "form", form.title or step.name, data, assignee=assignee, candidates=candidates)
     if (approval := step.approval) is not None:
         candidates = _people(c, f"{path}.approval.approvers", approval.approvers)
-        return _human(c, path, "approval", approval.title or step.name, data, candidates=candidates)
+        if approval.answer_by_link and not approval.notify:
+            c.report(f"{path}.approval.answerByLink", "no notification would carry the link", "add an entry to notify")
+        headers = {ANSWER_BY_LINK: "true"} if approval.answer_by_link else {}
+        return _human(c, path, "approval", approval.title or step.name, data, candidates=candidates, headers=headers)
     return None
 
 
-def _human(c: Checker, path: str, task_type: str, title: str, data: Any, **people: Any) -> Work:
+def _human(c: Checker, path: str, task_type: str, title: str, data: Any, **fields: Any) -> Work:
     c.template(f"{path}.{task_type}.title", title)
-    return Work(Executor.HUMAN, c.assembled(task_type), c.assembled({"title": title, "input": data}), **people)
+    return Work(Executor.HUMAN, c.assembled(task_type), c.assembled({"title": title, "input": data}), **fields)
 
 
 def _people(c: Checker, path: str, names: Sequence[str]) -> tuple[Value, ...]:

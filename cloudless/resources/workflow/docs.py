@@ -104,6 +104,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "title": "Title in the task list; a template.",
         "approvers": "Users and groups that may decide, as user/NAME or group/NAME; any operator by default.",
         "notify": "Notifications to send when the task is created.",
+        "answer_by_link": "Whether notifications carry a link with which anyone can decide once, without an account.",
     },
     model.PromptReference: {
         "name": "Name of the prompt.",

@@ -219,6 +219,7 @@ class ApprovalStep:
     title: str = ""
     approvers: tuple[str, ...] = quantity("names", key="approvers", default=())
     notify: tuple[StepNotification, ...] = ()
+    answer_by_link: Annotated[bool, Since(19)] = False
 
 
 @quick_frozen

@@ -12,20 +12,20 @@ from typing import Final
 
 import structlog
 
-from cloudless.coordinator.network.ingress.links import console_url
 from cloudless.coordinator.notifications.channels.heartbeat import ACTOR
 from cloudless.coordinator.notifications.channels.sender import TIMEOUT_S, Sender
 from cloudless.coordinator.notifications.core.channel import Message, find_channel, refusal_of_workflows
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.store.leader_loop import LeaderLoop
+from cloudless.coordinator.workflows.api import task_links
+from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.index import CHANNEL, Entry
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.errors import CloudlessError
-from cloudless.notifications.tasks import task_message
+from cloudless.notifications.tasks import NO_ADDRESS, NO_ADDRESS_MESSAGE, task_message
 from cloudless.workflow.engine.model import events
-from cloudless.workflow.engine.model.run import Failure, task_input
-from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.model.run import Failure
 
 log = structlog.get_logger(__name__)
 
@@ -67,27 +67,27 @@ class WorkflowMessages(LeaderLoop):
         self.wake()
 
     async def _attempt(self, namespace: str, leased: Leased) -> events.Event:
-        token = leased.token
-        given = json_values.decode(task_input(leased.run, token))
+        token, graph = leased.token, graph_of(leased.version)
+        given = await task_links.notification_input(self._backend, graph, leased.run, token)
         name = given["channel"]
         channel = find_channel(self._engine.store.snapshot.state, name)
         if channel is None or not channel.admits_workflows_of(namespace):
             failure = Failure("ChannelUnavailable", refusal_of_workflows(name, namespace))
             return events.Fail(token.id, token.attempt, failure, retries=0)
-        subject, text, facts = task_message(given)
-        console = console_url(self._backend)
-        run = f"{namespace}/{leased.run.id}"
-        page = f"tasks/{run}/{facts['token']}" if "token" in facts else f"runs/{run}"
+        code = task_links.answer_code(self._backend, graph, leased.run, token)
+        subject, text, facts, _, link = task_message(given, code)
         message = Message(
             id=leased.run.step_key(token),
             type="workflow",
             title=subject,
             body=text.removeprefix(f"{subject}."),
-            link=console and f"{console}/{page}",
+            link=link,
             data=facts,
         )
         try:
             await self._sender.send(channel, message)
         except CloudlessError as error:
             return events.Fail(token.id, token.attempt, Failure(error.reason, f"channel {name}: {error.message}"))
+        if code and not link:
+            return events.Fail(token.id, token.attempt, Failure(NO_ADDRESS, NO_ADDRESS_MESSAGE), retries=0)
         return events.Complete(token.id, token.attempt)

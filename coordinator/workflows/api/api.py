@@ -9,6 +9,7 @@ from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.workflows.api.run_api import RunService
 from cloudless.coordinator.workflows.api.task_api import HumanTaskService, WorkerService
+from cloudless.coordinator.workflows.api.task_link_api import ApprovalLinks
 from cloudless.coordinator.workflows.api.visit_api import StepVisitService
 
 _VIEW: Final = access.view(access.in_namespace)
@@ -52,6 +53,15 @@ SERVICERS: Final = (
             Method("ReleaseHumanTask", _ANSWER, WRITE, f"POST {_TASK}/release"),
             Method("CompleteHumanTask", _ANSWER, WRITE, f"POST {_TASK}/resume"),
             Method("DecideHumanTask", _ANSWER, WRITE, f"POST {_TASK}/decide"),
+        ),
+    ),
+    # Browsers reach these through the console's own routes.
+    Servicer(
+        task_pb2.DESCRIPTOR.services_by_name["HumanTaskService"],
+        ApprovalLinks,
+        (
+            Method("InspectApprovalLink", access.LOGIN, READ, None),
+            Method("DecideByApprovalLink", access.LOGIN, READ, None, audit=Audit.CALLS),
         ),
     ),
     Servicer(

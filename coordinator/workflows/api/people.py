@@ -232,7 +232,7 @@ async def complete(
         if not person.may_complete(token):
             raise _refusal(person, token)
         if token.task_type == APPROVAL:
-            answer = _decision(json_values.decode(output), comment, person)
+            answer = decision(json_values.decode(output), comment, actor=person.actor)
             return events.Complete(token.id, 0, json_values.encode(answer), actor=person.actor)
         if approval:
             raise FailedPrecondition(
@@ -244,7 +244,8 @@ async def complete(
     return await _act(engine, target, choice, person, decide, checks_form=not ignore_form)
 
 
-def _decision(given: Any, comment: str, person: Person) -> dict[str, Any]:
+def decision(given: Any, comment: str, *, actor: str) -> dict[str, Any]:
+    """Returns the output of an approval for an answer. Raises InvalidArgument."""
     if not isinstance(given, dict) or not isinstance(given.get("approved"), bool) or given.keys() - _DECIDED:
         raise InvalidArgument(
             "the answer to an approval has `approved`, which is true or false, and may have a `comment`",
@@ -252,7 +253,7 @@ def _decision(given: Any, comment: str, person: Person) -> dict[str, Any]:
         )
     comment = given.get("comment", comment)
     _check_comment(comment)
-    return {"approved": given["approved"], "by": person.actor, "comment": comment}
+    return {"approved": given["approved"], "by": actor, "comment": comment}
 
 
 _DECIDED: Final = frozenset({"approved", "comment"})

@@ -137,3 +137,16 @@ def steps_history(view: View, run_id: int, steps: Sequence[str], *, limit: int) 
         (run_id, msgspec.json.encode(steps).decode(), limit),
     )
     return [HistoryRecord(*row) for row in rows]
+
+
+def latest_records(
+    view: View, run_id: int, *, steps: Sequence[str], types: Sequence[str], limit: int
+) -> list[HistoryRecord]:
+    """Returns the last records of these steps and types, oldest first and without outputs."""
+    rows = view.query(
+        f"SELECT {_COLUMNS}, {_WITHOUT_OUTPUT} FROM workflow_history "  # noqa: S608  constants
+        "WHERE run = ? AND node IN (SELECT value FROM json_each(?)) AND type IN (SELECT value FROM json_each(?)) "
+        "ORDER BY sequence DESC LIMIT ?",
+        (run_id, msgspec.json.encode(steps).decode(), msgspec.json.encode(types).decode(), limit),
+    )
+    return [HistoryRecord(*row) for row in reversed(rows)]

@@ -15,6 +15,7 @@ from cloudless.coordinator.rpc.access import BUILTIN_WORKER
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
+from cloudless.coordinator.workflows.api import task_links
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.index import BUILTIN
@@ -22,6 +23,7 @@ from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.notifications.tasks import ANSWER_CODE
 from cloudless.workflow.engine.model import builtin, events
 from cloudless.workflow.engine.model.graph import Executor, Graph, Work
 from cloudless.workflow.engine.model.run import Failure, Run, Status, Token, task_input
@@ -51,8 +53,15 @@ class BuiltinTasks:
         caller = current().caller
         poll = Poll((BUILTIN, caller.claims), caller.name, LEASE_MS, _within(request.limit, 1, TASKS_MAX), caller.actor)
         leased = await self._engine.polls.poll(poll, _within(request.wait_ms, 0, WAIT_MS_MAX) / 1000)
-        now_ms = self._backend.store.now_ms()
-        return pb.PollBuiltinTasksResponse(tasks=[_to_proto(each, now_ms) for each in leased])
+        return pb.PollBuiltinTasksResponse(tasks=[await self._offered(each) for each in leased])
+
+    async def _offered(self, leased: Leased) -> pb.BuiltinTask:
+        task = _to_proto(leased, self._backend.store.now_ms())
+        if task.type == builtin.NOTIFY_TASK:
+            notification = self._backend, graph_of(leased.version), leased.run, leased.token
+            task.input_json = json_values.encode(await task_links.notification_input(*notification))
+            task.has_secrets |= bool(task_links.answer_code(*notification))
+        return task
 
     async def GetBuiltinTaskSecrets(
         self, request: pb.GetBuiltinTaskSecretsRequest, context: Any
@@ -74,6 +83,10 @@ class BuiltinTasks:
         values = {
             purpose: secret_value(self._backend, caller.claims, reference) for purpose, reference in named.items()
         }
+        if token.task_type == builtin.NOTIFY_TASK and (
+            code := task_links.answer_code(self._backend, graph_of(found[0]), found[1], token)
+        ):
+            values[ANSWER_CODE] = code.encode()
         return pb.GetBuiltinTaskSecretsResponse(values=values)
 
     async def RenewBuiltinTask(self, request: pb.RenewBuiltinTaskRequest, context: Any) -> pb.RenewBuiltinTaskResponse:

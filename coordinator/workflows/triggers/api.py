@@ -28,6 +28,7 @@ from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.sources.status import Sources
 from cloudless.coordinator.workflows.triggers import (
     backfills,
+    dataset_history,
     dates,
     lineage,
     loop,
@@ -272,9 +273,7 @@ class Datasets:
     def __init__(self, backend: Backend) -> None:
         self._backend, self._engine = backend, engine_of(backend)
 
-    async def _lineage(
-        self, request: lineage_pb2.GetLineageRequest | lineage_pb2.ListDatasetsRequest
-    ) -> lineage.Lineage:
+    async def _lineage(self, request: Any) -> lineage.Lineage:
         await self._engine.index.settle()
         return lineage.Lineage(self._backend.state, loop.catalog_of(self._engine), partial(callers.lists, request))
 
@@ -290,9 +289,7 @@ class Datasets:
             datasets=page, next_page_token=token, now_ms=self._engine.store.now_ms()
         )
 
-    async def GetLineage(self, request: lineage_pb2.GetLineageRequest, context: Any) -> lineage_pb2.GetLineageResponse:
-        if request.depth < 0:
-            raise InvalidArgument("depth cannot be negative", reason="InvalidDepth")
+    async def _lineage_of_dataset(self, request: Any) -> lineage.Lineage:
         known, name = await self._lineage(request), required(request.dataset, "dataset")
         if not known.knows(name):
             raise NotFound(
@@ -300,6 +297,22 @@ class Datasets:
                 reason="DatasetNotFound",
                 remedy="list the datasets of all your namespaces with: cloudlessctl lineage -A",
             )
+        return known
+
+    async def GetDatasetHistory(
+        self, request: lineage_pb2.GetDatasetHistoryRequest, context: Any
+    ) -> lineage_pb2.GetDatasetHistoryResponse:
+        writers = (await self._lineage_of_dataset(request)).writers(request.dataset)
+        response = await self._engine.store.tables.read(
+            lambda view: dataset_history.read(view, request.dataset, writers)
+        )
+        response.now_ms = self._engine.store.now_ms()
+        return response
+
+    async def GetLineage(self, request: lineage_pb2.GetLineageRequest, context: Any) -> lineage_pb2.GetLineageResponse:
+        if request.depth < 0:
+            raise InvalidArgument("depth cannot be negative", reason="InvalidDepth")
+        known, name = await self._lineage_of_dataset(request), request.dataset
         upstream, downstream = (
             list(itertools.islice(known.edges(name, upstream=up, depth_max=request.depth), lineage.EDGES_MAX + 1))
             for up in (True, False)
@@ -355,6 +368,7 @@ SERVICERS: Final = (
         (
             Method("ListDatasets", view_visible(in_filter), READ, "GET /v1/datasets"),
             Method("GetLineage", view_visible(in_filter), READ, "GET /v1/lineage"),
+            Method("GetDatasetHistory", view_visible(in_filter), READ, "GET /v1/dataset-history"),
         ),
     ),
 )

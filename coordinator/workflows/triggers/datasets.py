@@ -33,11 +33,11 @@ from cloudless.workflow.engine.tokens.draft import Advanced
 from cloudless.workflow.engine.tokens.variables import timestamp
 from cloudless.workflow.engine.values import json_values
 
-_NOTED = (Type.CHECKS_EVALUATED, Type.STEP_SUCCEEDED, Type.STEP_FAILED)
+NOTED = (Type.CHECKS_EVALUATED, Type.STEP_SUCCEEDED, Type.STEP_FAILED)
 
 
 def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced: Advanced) -> None:
-    noted = [each for each in advanced.history if each.type in _NOTED and graph.nodes[each.node].writes]
+    noted = [each for each in advanced.history if each.type in NOTED and graph.nodes[each.node].writes]
     run = advanced.run
     if not noted or (current := successor(transaction.state, transaction.runs[run.id].version)) is None:
         return

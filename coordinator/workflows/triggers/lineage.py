@@ -37,6 +37,9 @@ class Lineage:
         keys = sorted(key for key in self._catalog.datasets.get(dataset, ()) if self._visible(key[0]))
         return [each for key in keys if (each := current_version(self._state, *key)) is not None]
 
+    def writers(self, dataset: str) -> list[WorkflowVersion]:
+        return [each for each in self._workflows(dataset) if dataset in declared(each).writers]
+
     def _steps(self, dataset: str, *, writing: bool) -> Iterator[tuple[pb.DatasetStep, Node]]:
         for version in self._workflows(dataset):
             declarations = declared(version)

@@ -128,4 +128,5 @@ SPECS: Final = (
     ),
     *(m.WorkflowSpec(schedule=m.WorkflowSchedule(timetable=m.ScheduleTimetable(each))) for each in _TIMETABLES),
     m.WorkflowSpec(steps=(m.WorkflowStep(batch=BATCH_WITH_VIEW),)),
+    m.WorkflowSpec(steps=(m.WorkflowStep(approval=m.ApprovalStep(answer_by_link=True)),)),
 )

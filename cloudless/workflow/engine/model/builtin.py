@@ -11,6 +11,8 @@ NAME: Final = "cloudless-worker"  # of its workload and of its service account, 
 IMAGE: Final = "builtin.cloudless.invalid/worker:v1"
 FEATURE: Final = "containerd.builtin-worker"
 CHANNEL_TASK: Final = "channel"  # the one built-in task type that the coordinators do themselves
+NOTIFY_TASK: Final = "notify"  # a notification to a webhook or by mail
+ANSWER_BY_LINK: Final = "answerByLink"  # in `Work.headers` of an approval whose notifications carry an answer link
 SECRET_HEADER: Final = "secret:"  # noqa: S105  in `Work.headers`: followed by a purpose; the value is NAME/KEY
 
 

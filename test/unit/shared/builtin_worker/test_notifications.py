@@ -117,3 +117,36 @@ async def test_discord_and_google_chat_get_their_own_payloads(tmp_path: Path) ->
     assert discord == {"content": "\\*Hi\\* @\u200beveryone", "allowed_mentions": {"parse": []}}
     assert chat == {"text": "```\n*Hi* @everyone\n```"}
     assert as_slack["text"] == "*Hi* @everyone"  # this endpoint has always worked
+
+
+async def test_a_mail_has_the_title_on_one_line_and_a_link() -> None:
+    facts = FACTS | {"title": "Pay Ann?\r\nBcc: x@example.com", "console": "https://c.example"}
+    with mailbox("None", ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)) as box:
+        mail = {"host": "localhost", "port": box.port, "tls": "None", "from": "bot@example.com", "to": ["a@b.example"]}
+        async with OutboundClient() as outside:
+            await outcome("notify", Task(facts | {"mail": mail}, "key"), outside)
+            await outcome("notify", Task(facts | {"mail": mail}, "key", secrets={"answerCode": "c0de"}), outside)
+            nowhere = Task(facts | {"mail": mail, "console": ""}, "key", secrets={"answerCode": "c0de"})
+            failure = await outcome("notify", nowhere, outside)
+    page, link, neither = box.mails
+    assert (page["Subject"], page["Bcc"]) == ("Pay Ann? Bcc: x@example.com (shop/orders, run 12)", None)
+    assert page.get_content().splitlines()[-1] == "https://c.example/tasks/shop/12/4"
+    assert link.get_content().splitlines()[-1] == "https://c.example/approval#code=c0de"
+    assert "no link to answer by" in neither.get_content()
+    assert (failure.code, failure.permanent) == ("NoConsoleAddress", True)
+
+
+async def test_a_title_is_no_markup_in_a_chat(tmp_path: Path) -> None:
+    with receivers(tmp_path) as servers:
+
+        class Local(OutboundClient):
+            async def send(self, method: str, url: str, *arguments: Any, **options: Any) -> Any:
+                return await super().send(method, re.sub("https://[^/]+", servers.web.url, url), *arguments, **options)
+
+        async with Local() as outside:
+            for url in (servers.url("slack"), servers.url("webhook")):
+                given = FACTS | {"webhook": {"url": url}, "title": "<!channel> [a](b) @all", "message": "*Hi*"}
+                assert await outcome("notify", Task(given, "key"), outside) == "null"
+    slack, other = (each.json["text"] for each in servers.web.requests)
+    assert slack == "&lt;!channel&gt; [a](b) @\u200ball\n*Hi*"
+    assert other == "\\<!channel\\> \\[a\\](b) @\u200ball\n*Hi*"
