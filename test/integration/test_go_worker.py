@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import subprocess
 from pathlib import Path
 
@@ -30,9 +31,10 @@ spec:
 """
 
 
-def go(*arguments: str) -> str:
+def go(*arguments: str, **variables: str) -> str:
     require_toolchain("go")
-    done = subprocess.run([ROOT / "scripts/go", *arguments], capture_output=True, text=True, check=False)
+    command = [ROOT / "scripts/go", *arguments]
+    done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
@@ -79,3 +81,23 @@ async def test_the_example_completes_jobs(example: Path, tmp_path: Path, unused_
         assert (paid.output["charged"], declined.output, status) == (5, "declined", 0)
         steps = [(await client.runs.get(each.id)).steps[0] for each in (failed, invalid)]
         assert [(each.error.code, each.attempt) for each in steps] == [("WorkerError", 2), ("InvalidInput", 1)]
+
+
+async def test_the_client_deploys_starts_publishes_and_completes(tmp_path: Path, unused_tcp_port: int) -> None:
+    async with running_coordinator(tmp_path, listen__http="127.0.0.1:0") as c:
+        (tmp_path / "ca").write_bytes(c.admin.bundle_pem)
+        variables = {
+            "CLOUDLESS_HTTP": f"127.0.0.1:{unused_tcp_port},{c.coordinator.rpc.http_address}",  # the first is down
+            "CLOUDLESS_CA_FILE": str(tmp_path / "ca"),
+            "CLOUDLESS_TRUST_DOMAIN": c.trust_domain,
+            "CLOUDLESS_NAMESPACE": "shop",
+            "CLOUDLESS_TOKEN": await c.api_token((Role.OPERATOR, "shop"), (Role.OPERATOR, "other")),
+            "CLOUDLESS_TEST_COORDINATOR": "1",
+        }
+        assert (await asyncio.to_thread(go, "run", "./example/order", **variables)).splitlines() == [
+            "workflow order created, version 1",
+            "approving: Ship order A-17?",
+            'Succeeded: {"approved": true, "paid": 25}',
+        ]
+        arguments = ("test", "-count=1", "-v", "-run", "TestWithACoordinator", "./worker")
+        assert "--- PASS: TestWithACoordinator" in await asyncio.to_thread(go, *arguments, **variables)

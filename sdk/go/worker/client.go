@@ -26,11 +26,12 @@ const (
 	maxBackoff       = 5 * time.Second
 	maxRetryAfter    = time.Minute
 	maxResponseBytes = 16 << 20
+	jsonType         = "application/json"
 )
 
 // Client is the Service of a fabric, over its HTTP API. A call goes to the coordinator that answered last. If that
 // one is unreachable or overloaded, the others are tried, round after round with a growing delay, until the context
-// ends. Coordinators recognise a repeated result.
+// ends. Coordinators recognise a retry, so each write takes effect once.
 type Client struct {
 	config    Config
 	transport *http.Transport
@@ -99,12 +100,38 @@ func (c *Client) Fail(ctx context.Context, id ID, failure Failure) error {
 	return c.call(ctx, "fail", request, &struct{}{}, 0)
 }
 
-func (c *Client) call(ctx context.Context, verb string, request fields, answer any, wait time.Duration) error {
-	request["namespace"] = c.config.Namespace
-	body, err := json.Marshal(request)
-	if err != nil {
-		return &APIError{Status: http.StatusBadRequest, Reason: "InvalidJson", Message: err.Error()}
+// request is one call of the HTTP API.
+type request struct {
+	method, path, contentType string
+	body                      []byte
+	wait                      time.Duration // for how long the coordinator may hold the call
+	id                        string        // lets the coordinators recognise a retry
+	firstSent                 time.Time     // zero in the first attempt
+}
+
+func (c *Client) call(ctx context.Context, verb string, message fields, answer any, wait time.Duration) error {
+	return c.post(ctx, request{path: "/v1/tasks:" + verb, wait: wait}, message, answer)
+}
+
+func (c *Client) post(ctx context.Context, call request, message fields, answer any) (err error) {
+	message["namespace"] = c.config.Namespace
+	call.method, call.contentType = "POST", jsonType
+	if call.body, err = encode(message); err != nil {
+		return err
 	}
+	return c.do(ctx, call, answer)
+}
+
+func encode(message fields) ([]byte, error) {
+	body, err := json.Marshal(message)
+	if err != nil {
+		return nil, &APIError{Status: http.StatusBadRequest, Reason: "InvalidJson", Message: err.Error()}
+	}
+	return body, nil
+}
+
+func (c *Client) do(ctx context.Context, call request, answer any) (err error) {
+	began := time.Now()
 	count := len(c.config.Coordinators)
 	for backoff := firstBackoff; ; backoff *= 2 {
 		backoff = min(backoff, maxBackoff)
@@ -113,7 +140,8 @@ func (c *Client) call(ctx context.Context, verb string, request fields, answer a
 		for offset := range count {
 			index := (first + offset) % count
 			var asked time.Duration
-			asked, err = c.send(ctx, c.config.Coordinators[index], verb, body, answer, wait)
+			asked, err = c.send(ctx, c.config.Coordinators[index], call, answer)
+			call.firstSent = began
 			switch {
 			case err != nil && ctx.Err() != nil:
 				return ctx.Err()
@@ -130,7 +158,7 @@ func (c *Client) call(ctx context.Context, verb string, request fields, answer a
 			return fmt.Errorf("no coordinator is trusted; check CAFile and TrustDomain: %w", err)
 		}
 		if backoff == firstBackoff {
-			c.config.Log.Printf("cloudless: %s is delayed: %v", verb, err)
+			c.config.Log.Printf("cloudless: %s %s is delayed: %v", call.method, call.path, err)
 		}
 		if !sleep(ctx, delay) {
 			return ctx.Err()
@@ -139,10 +167,10 @@ func (c *Client) call(ctx context.Context, verb string, request fields, answer a
 }
 
 // send also returns the delay that a refusal asks for.
-func (c *Client) send(ctx context.Context, address, verb string, body []byte, answer any, wait time.Duration) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout+wait)
+func (c *Client) send(ctx context.Context, address string, call request, answer any) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout+call.wait)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, "POST", "https://"+address+"/v1/tasks:"+verb, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, call.method, "https://"+address+call.path, bytes.NewReader(call.body))
 	if err != nil {
 		return 0, err
 	}
@@ -153,7 +181,16 @@ func (c *Client) send(ctx context.Context, address, verb string, body []byte, an
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
-	request.Header.Set("Content-Type", "application/json")
+	if call.contentType != "" {
+		request.Header.Set("Content-Type", call.contentType)
+	}
+	if call.id != "" {
+		// Idempotency-Key would also become the key of a new run.
+		request.Header.Set("Cloudless-Request-Id", call.id)
+		if !call.firstSent.IsZero() {
+			request.Header.Set("Cloudless-Request-Age", strconv.FormatInt(time.Since(call.firstSent).Milliseconds()+1, 10))
+		}
+	}
 	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(request.Header))
 	response, err := c.transport.RoundTrip(request)
 	if err != nil {
@@ -164,7 +201,7 @@ func (c *Client) send(ctx context.Context, address, verb string, body []byte, an
 	if err != nil {
 		return 0, err
 	}
-	if response.StatusCode == http.StatusOK {
+	if response.StatusCode == http.StatusOK || response.StatusCode == http.StatusAccepted {
 		return 0, json.Unmarshal(data, answer)
 	}
 	refusal := struct{ Error APIError }{APIError{Status: response.StatusCode, Message: response.Status}}

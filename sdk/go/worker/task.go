@@ -2,6 +2,8 @@
 //
 // A Worker leases tasks from a Service and passes each to a Handler. Client is the Service of a real fabric;
 // package workertest has one for tests. A task runs at least once, and the first result counts.
+//
+// Client also deploys workflows, starts runs, publishes messages and completes human tasks.
 package worker
 
 import (
