@@ -16,7 +16,7 @@ def complete_steps(ctx: typer.Context, incomplete: str) -> list[str]:
     from cloudless.ctl.resources.run import calls
 
     # While an option lacks its value, the arguments are not assigned yet.
-    named = ctx.params.get("run") or ctx.params.get("what") or next(iter(ctx.args), "")
+    named = ctx.params.get("run") or ctx.params.get("what") or next(iter(ctx.params.get("runs") or ctx.args), "")
     try:
         run = calls.get(options.app_of(ctx), named)
     except (CloudlessError, OSError):

@@ -23,8 +23,8 @@ from cloudless.ctl.app import COMPLETION_VARIABLE, App
 from cloudless.ctl.cli import options
 from cloudless.ctl.output import table
 from cloudless.ctl.resources import Query
-from cloudless.ctl.resources.run import drawing, progress, resource
-from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.ctl.resources.run import calls, drawing, progress, resource
+from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.testing.coordinator import RunningCoordinator, running_coordinator, running_coordinators
 from cloudless.testing.ctl import Outcome, in_thread
 from cloudless.testing.waiting import eventually
@@ -484,3 +484,75 @@ async def test_no_job_runs_without_the_bucket_for_its_files(ctl: Ctl, client: As
     assert "bucket create data" in (await ctl("run workflow/outer --wait --timeout 60s", code=1)).err
     await client.apply("apiVersion: cloudless.dev/v1\nkind: Bucket\nmetadata: {name: data}\nspec: {}")
     await ctl("run workflow/w")
+
+
+async def ids_of(ctl: Ctl, line: str) -> list[int]:
+    return [int(each.removeprefix("run/")) for each in (await ctl(f"{line} -o name")).out.split()]
+
+
+async def test_a_selection_is_shown_confirmed_and_never_widens(ctl: Ctl, client: AsyncClient) -> None:
+    waits = "  steps: [{name: a, wait: {after: 1h}}]"
+    for namespace, name in (("shop", "w"), ("shop", "other"), ("elsewhere", "w")):
+        await client.apply(HEAD.replace("{name: w}", f"{{name: {name}, namespace: {namespace}}}") + waits)
+    ours = [(await client.runs.start("w")).id for _ in range(3)]
+    others = [await client.runs.start("other"), await client.runs.start("w", namespace="elsewhere")]
+    for wrong in (
+        "",
+        "''",
+        "--workflow ''",
+        "--workflow workflow/",
+        "--status Running",
+        "--workflow w --status ''",
+        "--workflow w --status Runing",
+        "--workflow w --status Failed",
+        "--workflow w --since ''",
+        "--workflow w --older-than ''",
+        f"run/{ours[0]} --workflow w",
+        f"run/{ours[0]} run/x",
+    ):
+        assert (await ctl(f"workflow cancel --yes {wrong}", code=2)).out == ""
+    await ctl("workflow cancel --yes --workflow ww", code=3)
+    for nothing in ("--older-than 1h", "--older-than 1000000h", "--status Queued"):
+        assert "0 selected" in (await ctl(f"workflow cancel --yes --workflow w {nothing}")).err
+    assert await ids_of(ctl, "workflow cancel --workflow w --since 1h --dry-run") == ours
+    assert await ids_of(ctl, f"workflow cancel run/{ours[0]} --dry-run") == ours[:1]
+    asked = await ctl("workflow cancel --workflow w", code=1, stdin="yes\n")
+    assert f"run/{ours[2]}" in asked.err
+    assert "add --yes" in asked.err
+    assert await ids_of(ctl, "workflow runs w --status Running") == ours[::-1]
+
+    done = await ctl("workflow cancel --workflow w --yes")
+    assert done.out.splitlines() == [f"run/{each} cancelled" for each in ours]
+    assert [(await client.runs.get(each.id, namespace=each.namespace)).phase for each in others] == ["Running"] * 2
+    assert await ids_of(ctl, "workflow rerun --workflow w --dry-run") == []  # only failed runs, by default
+    assert await ids_of(ctl, "workflow rerun --workflow w --status cancelled --yes") == ours
+    assert await ids_of(ctl, "workflow runs w --status Running") == ours[::-1]
+
+
+async def test_a_selection_reports_each_run_and_fails_if_one_does(ctl: Ctl, client: AsyncClient) -> None:
+    steps = "  steps: [{name: %s, wait: {after: 1h}}]"
+    runs = []
+    for step in ("a", "b", "a"):
+        await client.apply(HEAD + steps % step)
+        runs.append((await client.runs.start("w")).id)
+    await client.apply(HEAD + steps % "a" + "\n  description: newer")
+    current = (await client.runs.start("w")).id
+    moved = await ctl("workflow migrate --workflow w --yes -o json", code=1)
+    outcomes = [(int(each["id"]), each["outcome"], each["reason"]) for each in json.loads(moved.out)["items"]]
+    assert outcomes == [(runs[0], "done", ""), (runs[1], "failed", "DoesNotFit"), (runs[2], "done", "")]
+    assert "could not migrate 1 of 3 runs" in moved.err
+    named = await ctl(f"workflow cancel run/999 run/{current}", code=1)
+    assert (named.out, "error: run/999: " in named.err) == (f"run/{current} cancelled\n", True)
+
+    await client.apply(HEAD + "  steps: [{name: a, worker: {type: check}, input: bad, onError: Incident}]")
+    stuck = (await client.runs.start("w")).id
+    await ctl(f"wait run/{stuck} --for incident")
+    assert await ids_of(ctl, "workflow resolve --workflow w --action skip --yes") == [stuck]
+    await client.runs.wait(stuck)
+
+
+async def test_a_selection_stops_when_the_fabric_is_unreachable(ctl: Ctl) -> None:
+    with mock.patch.object(calls, "call", side_effect=Unavailable("no coordinator answers")) as call:
+        outcome = await ctl("workflow cancel run/1 run/2 -o json", code=1)
+    assert [each["outcome"] for each in json.loads(outcome.out)["items"]] == ["failed", "skipped"]
+    assert call.call_count == 1

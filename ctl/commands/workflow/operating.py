@@ -1,4 +1,4 @@
-"""`workflow cancel`, `rerun`, `resolve`, `set` and `move`: operator actions on a run."""
+"""`workflow cancel`, `rerun`, `migrate`, `resolve`, `set` and `move`: operator actions on runs."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.workflow import selection as selecting
+from cloudless.ctl.commands.workflow.selection import Operation, Selection
 from cloudless.ctl.resources.run import calls, values
 from cloudless.ctl.resources.run import wait as waiting
 from cloudless.errors import CloudlessError
@@ -30,27 +32,46 @@ def _steps(flag: str, help: str) -> Any:
 def cancel(
     app: App,
     *,
-    run: run_options.Run,
+    runs: selecting.Runs = (),
     reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="For the run's history.")] = "",
+    workflow: selecting.Workflow = "",
+    statuses: selecting.Statuses = (),
+    since: selecting.Since = "",
+    older_than: selecting.OlderThan = "",
+    dry_run: selecting.DryRun = False,
+    yes: selecting.Yes = False,
     format: options.Output = "table",
 ) -> None:
-    """Cancel a run, with its jobs, its open tasks and the runs that it called.
+    """Cancel runs, with their jobs, their open tasks and the runs that they called.
+
+    --workflow selects that workflow's queued and running runs. The command lists them, and asks before it goes on.
 
     \b
     cloudlessctl workflow cancel run/12 --reason "ordered twice"
+    cloudlessctl workflow cancel --workflow orders --older-than 48h --dry-run
     """
-    response = calls.call(app, rpc.CancelWorkflowRun, calls.id_of(run), reason=reason)
-    waiting.report(app, response.run, "cancelled", format)
+
+    def act(run_id: int) -> tuple[run_pb2.WorkflowRun, str]:
+        return calls.call(app, rpc.CancelWorkflowRun, run_id, reason=reason).run, "cancelled"
+
+    selection = Selection(runs, workflow, statuses, since=since, older_than=older_than, dry_run=dry_run, yes=yes)
+    selecting.perform(app, selection, Operation(verb="cancel", act=act), format)
 
 
 @command("rerun")
 def rerun(
     app: App,
     *,
-    run: run_options.Run,
+    runs: selecting.Runs = (),
     steps: Annotated[tuple[str, ...], _steps("--from", "Top-level step to start from")] = (),
     only: Annotated[bool, typer.Option("--only", help="Leave out the steps that depend on them.")] = False,
     latest: Annotated[bool, typer.Option("--latest", help="Use the current version of the workflow.")] = False,
+    workflow: selecting.Workflow = "",
+    statuses: selecting.Statuses = (),
+    since: selecting.Since = "",
+    older_than: selecting.OlderThan = "",
+    dry_run: selecting.DryRun = False,
+    yes: selecting.Yes = False,
     wait: run_options.Wait = False,
     timeout: run_options.Timeout = "",
     format: options.Output = "table",
@@ -60,17 +81,25 @@ def rerun(
     It is the same run, and the other steps keep their outputs. So do the finished items of a fan-out, unless --from
     names it. The run stays on its version: after you have applied a fix, add --latest.
 
+    --workflow selects that workflow's failed runs, or those that --status names.
+
     \b
     cloudlessctl workflow rerun run/12 --wait
     cloudlessctl workflow rerun run/12 --from load
     cloudlessctl workflow rerun run/12 --latest
+    cloudlessctl workflow rerun --workflow orders --since 24h --latest
     """
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
-    response = calls.call(app, rpc.RerunWorkflowRun, calls.id_of(run), steps=steps, only=only, latest=latest)
-    said = f"runs again on version {response.run.generation}" if latest else "runs again"
-    if not latest:
-        _note_newer_version(app, response.run)
-    waiting.report(app, response.run, said, format, wait=wait, timeout_ms=timeout_ms)
+
+    def act(run_id: int) -> tuple[run_pb2.WorkflowRun, str]:
+        run = calls.call(app, rpc.RerunWorkflowRun, run_id, steps=steps, only=only, latest=latest).run
+        if not latest:
+            _note_newer_version(app, run)
+        return run, f"runs again on version {run.generation}" if latest else "runs again"
+
+    selection = Selection(runs, workflow, statuses, since=since, older_than=older_than, dry_run=dry_run, yes=yes)
+    operation = Operation(verb="rerun", act=act, default_phases=("Failed",), phases=calls.FINISHED)
+    selecting.perform(app, selection, operation, format, wait=wait, timeout_ms=timeout_ms)
 
 
 def _note_newer_version(app: App, run: run_pb2.WorkflowRun) -> None:
@@ -82,32 +111,57 @@ def _note_newer_version(app: App, run: run_pb2.WorkflowRun) -> None:
 
 
 @command("migrate")
-def migrate(app: App, *, run: run_options.Run, format: options.Output = "table") -> None:
-    """Move a live run to the current version of its workflow.
+def migrate(
+    app: App,
+    *,
+    runs: selecting.Runs = (),
+    workflow: selecting.Workflow = "",
+    statuses: selecting.Statuses = (),
+    since: selecting.Since = "",
+    older_than: selecting.OlderThan = "",
+    dry_run: selecting.DryRun = False,
+    yes: selecting.Yes = False,
+    format: options.Output = "table",
+) -> None:
+    """Move live runs to the current version of their workflow.
 
     Finished steps keep their results. A running job, http or ai step that has changed starts again. If a step does not
     fit the new version, nothing changes. For a run that has failed, use `workflow rerun --latest`.
 
+    --workflow selects that workflow's live runs on older versions.
+
     \b
     cloudlessctl apply -f orders.yaml
     cloudlessctl workflow migrate run/12
+    cloudlessctl workflow migrate --workflow orders
     """
-    moved = calls.call(app, rpc.MigrateWorkflowRun, calls.id_of(run)).run
-    advice = "; retry its incidents with `workflow resolve`" if moved.incidents else ""
-    waiting.report(app, moved, f"is on version {moved.generation}{advice}", format)
+
+    def act(run_id: int) -> tuple[run_pb2.WorkflowRun, str]:
+        moved = calls.call(app, rpc.MigrateWorkflowRun, run_id).run
+        advice = "; retry its incidents with `workflow resolve`" if moved.incidents else ""
+        return moved, f"is on version {moved.generation}{advice}"
+
+    selection = Selection(runs, workflow, statuses, since=since, older_than=older_than, dry_run=dry_run, yes=yes)
+    operation = Operation(verb="migrate", act=act, applies=lambda run, current: run.version != current.version)
+    selecting.perform(app, selection, operation, format)
 
 
 @command("resolve")
 def resolve(
     app: App,
     *,
-    run: run_options.Run,
+    run: Annotated[str, typer.Argument(metavar="[RUN]", autocompletion=options.names_of("run"))] = "",
     step: run_options.Step = "",
     action: Annotated[
         Literal["retry", "skip", "fail"],
         typer.Option("--action", help="Retry the step, skip it, or fail it."),
     ] = "retry",
     token: run_options.Token = 0,
+    workflow: selecting.Workflow = "",
+    since: selecting.Since = "",
+    older_than: selecting.OlderThan = "",
+    dry_run: selecting.DryRun = False,
+    yes: selecting.Yes = False,
     wait: run_options.Wait = False,
     timeout: run_options.Timeout = "",
     format: options.Output = "table",
@@ -116,16 +170,28 @@ def resolve(
 
     Fix the cause first, for example with `workflow set`; otherwise a retry raises the incident again.
 
+    --workflow selects that workflow's runs that have incidents.
+
     \b
     cloudlessctl workflow resolve run/12 --wait
     cloudlessctl workflow resolve run/12 notify --action skip
+    cloudlessctl workflow resolve --workflow orders --yes
     """
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
-    response = calls.call(app, rpc.ResolveIncident, calls.id_of(run), step=step, token=token, action=action)
-    said = f"had {response.resolved} incident{'s' * (response.resolved != 1)} resolved"
-    if left := response.run.incidents:
-        said += f", and has {left} open"
-    waiting.report(app, response.run, said, format, wait=wait, timeout_ms=timeout_ms)
+    if token and not run:
+        raise usage("--token needs a run", "name the run, or leave out --token")
+
+    def act(run_id: int) -> tuple[run_pb2.WorkflowRun, str]:
+        response = calls.call(app, rpc.ResolveIncident, run_id, step=step, token=token, action=action)
+        said = f"had {response.resolved} incident{'s' * (response.resolved != 1)} resolved"
+        if left := response.run.incidents:
+            said += f", and has {left} open"
+        return response.run, said
+
+    runs = (run,) if run else ()
+    selection = Selection(runs, workflow, (), since=since, older_than=older_than, dry_run=dry_run, yes=yes)
+    operation = Operation(verb="resolve", act=act, applies=lambda each, _: each.incidents > 0)
+    selecting.perform(app, selection, operation, format, wait=wait, timeout_ms=timeout_ms)
 
 
 @command("set")
