@@ -20,6 +20,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.testing.browser.console_browser import violations_in_both_themes
 from cloudless.testing.browser.console_fabric import IMAGE, context_file
 from cloudless.testing.browser.console_workflows import SHIPPING
+from cloudless.testing.network.web_server import Reply, web_server
 
 MARKUP = "<img/src=x/onerror=alert(1)/data-injected><script/data-injected>alert(2)</script>"
 
@@ -349,3 +350,76 @@ def test_a_batch_shows_its_command_and_devices_and_names_failed_and_running_inpu
         fabric.ctl("map", "--cancel", name)
         fabric.ctl("delete", "workflow", name)
     expect(page.get_by_text("The fabric has no such batch")).to_be_visible()
+
+
+def test_an_approver_without_an_account_answers_once_by_link(visits, fabric, workflows) -> None:
+    approval = {"title": "Pay ${{ input }}?", "answerByLink": True, "notify": [{"channel": "outside"}]}
+    step = {"name": "review", "approval": approval, "input": {"to": "${{ input }}", "amount": 120}, "timeout": "24h"}
+    with web_server() as web:
+        web.routes["/hook"] = lambda _: Reply(200)
+        fabric.ctl("notify", "add", "outside", f"{web.url}/hook", "--severity", "none", "--workflows", "default")
+        try:
+            workflows.apply("invoice", steps=[step], output="${{ steps.review.output }}")
+            run = workflows.start("invoice", MARKUP)
+            link = fabric.wait_for(lambda: web.requests, what="the message")[0].json["link"]
+        finally:
+            fabric.ctl("notify", "remove", "outside")
+    preview, page = (visits.page(link.partition("/approval")[0], size="phone") for _ in range(2))
+    for each in (preview, page):
+        each.goto(link)
+        shows_as_text(each.get_by_role("main"), times=2)
+    accessible(page)
+    page.get_by_label("Comment").fill("fine")
+    button(page, "Approve").click()
+    expect(page.get_by_role("heading", name="Approved")).to_be_visible()
+    button(preview, "Reject").click()
+    expect(preview.get_by_role("alert")).to_contain_text("link does not work")
+    assert workflows.output(run) == {"approved": True, "by": "link", "comment": "fine"}
+    page.reload()
+    expect(page.get_by_role("alert")).to_contain_text("link does not work")
+
+
+def test_selected_runs_are_migrated_cancelled_and_retried(visit, fabric, workflows) -> None:
+    ids = []
+    for step in ("a", "b", "a"):
+        workflows.apply("many", steps=[{"name": step, "wait": {"after": "1h"}}])
+        ids.append(workflows.start("many").rpartition("/")[2])
+    page = visit("/runs?q=many")
+    dialog = page.get_by_role("dialog")
+
+    def perform(action: str) -> Locator:
+        button(page, action).click()
+        button(dialog, action).click()
+        expect(button(dialog, "Done")).to_be_visible()
+        return dialog.get_by_role("definition")
+
+    expect(page.get_by_label("Select many")).to_have_count(3)
+    page.get_by_label("Select all listed runs").check()  # the fabric has other runs, which the filter hides
+    expect(button(page, "Retry 0 runs")).to_be_disabled()
+    accessible(page)
+    expect(perform("Migrate 3 runs")).to_have_text(["On version 3", re.compile("Failed: .*not fit"), "On version 3"])
+    expect(dialog.get_by_role("alert")).to_have_text("Could not migrate 1 of 3")
+    button(dialog, "Done").click()
+    page.get_by_label(f"Select many #{ids[0]}", exact=True).uncheck()
+    expect(perform("Cancel 2 runs")).to_have_text(["Cancelled"] * 2)
+    button(dialog, "Done").click()
+    phases = lambda: [run["phase"] for run in fabric.get("runs") if run["workflow"] == "many"]  # noqa: E731
+    assert phases() == ["Cancelled", "Cancelled", "Running"]
+    expect(perform("Retry 2 runs")).to_have_text(["Retried"] * 2)
+    assert phases() == ["Running"] * 3
+
+
+def test_a_dataset_shows_the_history_of_its_checks_and_its_freshness(visit, fabric, workflows) -> None:
+    checks = [{"name": "some", "cel": "output.rows > 0"}, {"name": "usual", "cel": "output.rows > 9", "warn": True}]
+    load = {"name": "load", "set": {"rows": "${{ input }}"}, "writes": ["s3://lake/visits"], "checks": checks}
+    workflows.apply("visits", steps=[load], freshness={"s3://lake/visits": "1s"})
+    workflows.start("visits", 20)
+    fabric.wait_for(lambda: "stale" in fabric.ctl("lineage", "s3://lake/visits").stdout.lower(), what="staleness")
+    for rows in (0, 5):
+        workflows.start("visits", rows)
+    page = visit("/lineage?dataset=s3://lake/visits")
+    rows = page.get_by_role("table", name="writes and quality checks").locator("tbody tr")
+    expected = ("Warned.*warned: usual; passed: some.*Stale", "Check failed.*failed: some.*Stale", "Passed(?!.*Stale)")
+    expect(rows).to_have_text([re.compile(each) for each in expected])
+    expect(page.get_by_role("figure", name="Freshness")).to_contain_text("Stale after 1s")
+    accessible(page)

@@ -1,5 +1,5 @@
 import { QueryClientProvider, useQuery } from "@tanstack/react-query";
-import { Suspense, useEffect } from "react";
+import { type ReactNode, Suspense, useEffect } from "react";
 import { useLocation } from "wouter";
 import { csrfToken, request } from "@/api/client";
 import { forgetLiveLists } from "@/api/live";
@@ -8,7 +8,7 @@ import { type Session, SessionContext } from "@/api/session";
 import { useStore } from "@/api/store";
 import { ErrorState, Loading } from "@/ui/states";
 import { Toasts } from "@/ui/toast";
-import { AccountPage } from "./areas";
+import { AccountPage, ApprovalLinkPage } from "./areas";
 import { ConnectionBanner } from "./connection";
 import { Invitation, SiteLogin } from "./entry";
 import { Layout } from "./layout";
@@ -53,13 +53,22 @@ csrfToken.subscribe(() => {
   lastToken = csrfToken.get();
 });
 
+const WITHOUT_LOGIN: Record<string, ReactNode> = {
+  "/invitation": <Invitation />,
+  "/approval": (
+    <Suspense fallback={<Loading />}>
+      <ApprovalLinkPage />
+    </Suspense>
+  ),
+};
+
 export function App({ loginError }: { loginError: unknown }) {
   const token = useStore(csrfToken);
   const [path] = useLocation();
   const inside = token ? <LoggedIn key={token} token={token} /> : <Login error={loginError} />;
   return (
     <QueryClientProvider client={queryClient}>
-      {path === "/invitation" ? <Invitation /> : inside}
+      {WITHOUT_LOGIN[path] ?? inside}
       <Toasts />
     </QueryClientProvider>
   );

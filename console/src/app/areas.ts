@@ -2,6 +2,7 @@
 import { lazy } from "react";
 
 export const AccountPage = lazy(() => import("./account"));
+export const ApprovalLinkPage = lazy(() => import("@/areas/tasks/link"));
 
 export const AREAS = [
   { segments: ["account"], Routes: AccountPage },

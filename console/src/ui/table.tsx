@@ -53,6 +53,8 @@ interface TableProps<Row> {
   empty?: ReactNode;
   /** Prefix of the URL parameters `q` and `sort`, for a page with several tables. */
   param?: string;
+  /** Gives each row a checkbox. Returns the controls for the selected rows; one that the filter hides is left out. */
+  onSelection?(selected: Row[]): ReactNode;
 }
 
 const VIRTUAL_ABOVE = 100;
@@ -122,12 +124,21 @@ function VirtualBody({ count, row }: { count: number; row(index: number): ReactN
 }
 
 export function Table<Row>(props: TableProps<Row>) {
-  const { label, of, columns, rowKey, href, filter = true, toolbar, empty, param = "" } = props;
+  const { label, of, columns, rowKey, href, filter = true, toolbar, empty, param = "", onSelection } = props;
   const [query, setQuery] = useParam(`${param}q`);
   const [sort, setSort] = useParam(`${param}sort`, props.sort);
   const applied = useDeferredValue(filter ? query : "");
   const all = useMemo(() => sorted(of.data ?? [], columns, sort), [of.data, columns, sort]);
   const rows = useMemo(() => filtered(all, columns, applied), [all, columns, applied]);
+  const [ticked, setTicked] = useState<string[]>([]);
+  const selected = ticked.length ? rows.filter((row) => ticked.includes(rowKey(row))) : [];
+  const checkbox = (name: string, concerned: Row[]) => {
+    const keys = concerned.map(rowKey);
+    const others = ticked.filter((key) => !keys.includes(key));
+    const checked = keys.every((key) => ticked.includes(key));
+    const toggle = () => setTicked(checked ? others : [...others, ...keys]);
+    return <input type="checkbox" aria-label={`Select ${name}`} checked={checked} onChange={toggle} />;
+  };
 
   // Rows of different namespaces must not look alike where that column is hidden.
   const namespace = columns.find(({ header, hide }) => header === "Namespace" && hide);
@@ -143,6 +154,7 @@ export function Table<Row>(props: TableProps<Row>) {
         className={target ? "clickable" : undefined}
         onClick={target ? (event) => openRow(event, target) : undefined}
       >
+        {onSelection && <td className="select">{checkbox(`${columns[0]?.value?.(row)}`, [row])}</td>}
         {columns.map((column, position) => {
           const value = column.value?.(row);
           const content = column.cell ? column.cell(row) : value === "" ? undefined : value;
@@ -203,7 +215,10 @@ export function Table<Row>(props: TableProps<Row>) {
     return (
       <table aria-label={label} aria-rowcount={rows.length + 1} onKeyDown={moveFocus}>
         <thead>
-          <tr aria-rowindex={1}>{columns.map(renderHeader)}</tr>
+          <tr aria-rowindex={1}>
+            {onSelection && <th className="select">{checkbox(`all listed ${label}`, rows)}</th>}
+            {columns.map(renderHeader)}
+          </tr>
         </thead>
         {rows.length > VIRTUAL_ABOVE ? (
           <VirtualBody count={rows.length} row={renderRow} />
@@ -221,6 +236,7 @@ export function Table<Row>(props: TableProps<Row>) {
         <div className="toolbar">
           {searchable && <SearchInput label={`Filter ${label}`} value={query} onChange={setQuery} />}
           {toolbar}
+          {selected.length > 0 && onSelection?.(selected)}
           {all.length > 0 && (
             <span className="table-count">
               {rows.length < all.length && `${formatCount(rows.length)} of `}

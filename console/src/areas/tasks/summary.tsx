@@ -40,6 +40,8 @@ function Value({ value }: { value: unknown }) {
   );
 }
 
+export const hasDetails = (value: unknown) => value !== null && value !== undefined && JSON.stringify(value) !== "{}";
+
 export function Summary({ value }: { value: unknown }) {
   return fits(value, 3) && count(value) <= VALUES_MAX ? (
     <Value value={value} />

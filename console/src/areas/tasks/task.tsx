@@ -1,4 +1,4 @@
-import { Check, CircleCheck, Hand, Undo2, X } from "lucide-react";
+import { Check, CircleCheck, Hand, Undo2 } from "lucide-react";
 import { lazy, Suspense, useId, useState } from "react";
 import { ApiError, useAction, useApi, useCan } from "@/api";
 import {
@@ -14,11 +14,11 @@ import {
   navigate,
   Page,
   path,
-  TextArea,
   Time,
   toast,
 } from "@/ui";
-import { Summary } from "./summary";
+import { DecisionFields } from "./decision";
+import { hasDetails, Summary } from "./summary";
 import { audienceOf, type Task, titleOf } from "./wording";
 
 const SchemaForm = lazy(() => import("@/ui/schema-form"));
@@ -32,28 +32,17 @@ function finish(message: string): void {
 }
 
 function Approval({ task }: { task: Task }) {
-  const [comment, setComment] = useState("");
   const decide = useAction("DecideHumanTask", {
     inlineError: true,
     onSuccess: () => finish(decide.variables?.approved ? "Approved" : "Rejected"),
   });
-  const button = (approved: boolean) => ({
-    disabled: decide.isPending,
-    busy: decide.isPending && decide.variables.approved === approved,
-    onClick: () => decide.mutate({ ...targetOf(task), approved, comment }),
-  });
   return (
     <Card title="Your decision">
-      <TextArea label="Comment" hint="Optional." rows={3} spellCheck value={comment} onChange={setComment} />
-      <ErrorNotice error={decide.error} />
-      <div className="task-buttons">
-        <Button icon={X} {...button(false)}>
-          Reject
-        </Button>
-        <Button variant="primary" icon={Check} {...button(true)}>
-          Approve
-        </Button>
-      </div>
+      <DecisionFields
+        pending={decide.isPending ? decide.variables.approved : undefined}
+        error={decide.error}
+        onDecide={(answer) => decide.mutate({ ...targetOf(task), ...answer })}
+      />
     </Card>
   );
 }
@@ -127,7 +116,7 @@ function Body({ task }: { task: Task }) {
   const shown = task.type === "user" ? task.input : (task.input as { input?: unknown } | undefined)?.input;
   return (
     <>
-      {shown !== null && shown !== undefined && JSON.stringify(shown) !== "{}" && (
+      {hasDetails(shown) && (
         <Card title="Details">
           <Summary value={shown} />
         </Card>

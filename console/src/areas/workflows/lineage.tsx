@@ -24,6 +24,7 @@ import {
   useParam,
 } from "@/ui";
 import type { GraphNode } from "@/ui/graph";
+import { DatasetHistory } from "./dataset-history";
 import { stepPath } from "./states";
 
 const Graph = lazy(() => import("@/ui/graph"));
@@ -149,6 +150,7 @@ function DatasetPage({ name }: { name: string }) {
           {dataset.lastWrite && <Write title="Last write" write={dataset.lastWrite} />}
         </div>
       )}
+      {dataset && dataset.writers.length > 0 && <DatasetHistory name={name} limitMs={Number(dataset.freshnessMs)} />}
     </Page>
   );
 }

@@ -1,6 +1,8 @@
 import { ChevronLeft, ChevronRight, CirclePlay } from "lucide-react";
-import { type Input, useApi, useNamespace } from "@/api";
+import { useState } from "react";
+import { type Input, useApi, useCan, useNamespace } from "@/api";
 import { Button, type Column, Empty, Page, Select, setParams, Table, timeColumn, useParam } from "@/ui";
+import { type Chosen, SelectionButtons, SelectionDialog } from "./selection";
 import { type Run, runPath, StateBadge, stateOfRun, TOOK } from "./states";
 
 const PHASES = ["Queued", "Running", "Succeeded", "Failed", "Cancelled"];
@@ -36,6 +38,8 @@ export function RunTable({ filter }: { filter: Input<"ListWorkflowRuns"> }) {
   const [pageToken] = useParam("before");
   const input = { ...filter, phases: phase ? [phase] : [], pageToken, pageSize: 100 };
   const { data, error } = useApi("ListWorkflowRuns", input, { everyMs: 2000, keepPrevious: true });
+  const [chosen, setChosen] = useState<Chosen>();
+  const mayOperate = useCan("CancelWorkflowRun", filter.namespace) || filter.allNamespaces;
   const toolbar = (
     <>
       <Select
@@ -45,6 +49,7 @@ export function RunTable({ filter }: { filter: Input<"ListWorkflowRuns"> }) {
         onChange={(value) => setParams({ phase: value, before: "" })}
       />
       <Pager param="before" next={data?.nextPageToken} />
+      {chosen && <SelectionDialog chosen={chosen} onClose={() => setChosen(undefined)} />}
     </>
   );
   return (
@@ -55,6 +60,7 @@ export function RunTable({ filter }: { filter: Input<"ListWorkflowRuns"> }) {
       rowKey={(run) => run.id}
       href={(run) => runPath(run.namespace, run.id)}
       toolbar={toolbar}
+      onSelection={mayOperate ? (runs) => <SelectionButtons runs={runs} onChoose={setChosen} /> : undefined}
       empty={
         <Empty icon={CirclePlay} title={phase ? `No ${phase.toLowerCase()} runs` : "No runs"}>
           A run starts from its workflow's page, on a schedule, or with a message.
