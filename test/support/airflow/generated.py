@@ -1,4 +1,4 @@
-"""Generates DAGs of empty tasks with many kinds of schedule, and what a user then does with each."""
+"""Generates DAGs with many kinds of schedule or with setups and teardowns, and what a user then does with each."""
 
 from __future__ import annotations
 
@@ -154,3 +154,86 @@ def cases(seed: int, count: int, now: datetime) -> list[Case]:
     rng = random.Random(seed)
     past = [_past(rng, f"past_{number}", number) for number in range(count)]
     return [*past, *(_current(rng, f"current_{number}", number, now) for number in range(count // 2)), *_once(now)]
+
+
+# Each kind of task comes to rest in one state, and does so again after a clear.
+TASK_KINDS = """\
+import time
+from airflow.providers.standard.operators.bash import BashOperator
+from airflow.providers.standard.operators.python import PythonOperator
+from airflow.providers.standard.sensors.bash import BashSensor
+
+def succeeds(name, **more):
+    return EmptyOperator(task_id=name, **more)
+def fails(name, **more):
+    return BashOperator(task_id=name, bash_command="exit 1", **more)
+def retries(name, **more):
+    return fails(name, retries=1, retry_delay=timedelta(hours=1), **more)
+def waits(name, **more):
+    return BashSensor(task_id=name, bash_command="exit 1", mode="reschedule", poke_interval=3600, **more)
+def runs(name, **more):
+    return PythonOperator(task_id=name, python_callable=lambda: time.sleep(3600), **more)
+def maps(name, **more):
+    sensor = BashSensor.partial(task_id=name, mode="reschedule", poke_interval=3600, **more)
+    return sensor.expand(bash_command=["exit 0", "exit 1"])
+"""
+ENDLESS = "endless"  # the id of a task that is at rest while it runs
+
+
+@dataclass(frozen=True)
+class Interrupted:
+    """A DAG with one manual run. Whenever the run is at rest, it gets the next of `acts`: `success` and `failed` mark
+    it, `cancel` cancels it, and a dict is a request to clear tasks."""
+
+    dag_id: str
+    source: str
+    acts: tuple[str | dict[str, Any], ...]
+    times_out: bool = False
+
+
+def _with_setups(dag_id: str, kinds: dict[str, str], *, rule: str = "all_success", more: str = "") -> str:
+    """An outer setup and teardown around three tasks, an inner pair around one of them, and a task beside them."""
+    names = ("up", "inner_up", "a", "b", "c", "beside", "inner_down", "down", "last")
+    lines = []
+    for name in names:
+        kind = kinds.get(name, "succeeds")
+        stated = f", trigger_rule={rule!r}" if name == "c" else ""
+        lines.append(f"{name} = {kind}({ENDLESS if kind == 'runs' else name!r}{stated})")
+    lines += [
+        "up >> inner_up >> a >> inner_down.as_teardown(setups=inner_up)",
+        "up >> b",
+        "[a, b] >> c >> down.as_teardown(setups=up)",
+        "[c, beside] >> last",
+    ]
+    return f"with DAG({dag_id!r}{more}):\n" + "".join(f"    {line}\n" for line in lines)
+
+
+def _clear(*task_ids: str, **flags: bool) -> dict[str, Any]:
+    return {"only_failed": False, **flags, **({"task_ids": list(task_ids)} if task_ids else {})}
+
+
+def interrupted(seed: int, count: int) -> list[Interrupted]:
+    """One case for each rule of Airflow, and `count` random ones."""
+    only_failed = _clear(only_failed=True)
+    fixed: list[tuple[dict[str, str], tuple[str | dict[str, Any], ...]]] = [
+        ({"a": "runs"}, ("failed", _clear("c", include_downstream=True), _clear("b", include_upstream=True))),
+        ({"a": "waits", "b": "retries"}, ("success", _clear("c"), _clear("inner_up", include_downstream=True))),
+        ({"up": "waits"}, ("cancel", only_failed, "success")),
+        ({"b": "fails", "a": "waits"}, ("failed", _clear("last"), only_failed)),
+        ({"b": "maps"}, ("failed", only_failed, "success")),
+        ({"b": "waits", "inner_down": "waits"}, ("failed", "failed", _clear("b"))),
+        ({"beside": "waits"}, ("success", _clear("a", include_upstream=True, include_downstream=True))),
+    ]
+    found = [Interrupted(f"rule_{n}", _with_setups(f"rule_{n}", kinds), acts) for n, (kinds, acts) in enumerate(fixed)]
+    lenient = _with_setups("lenient", {"up": "fails", "beside": "waits"}, rule="all_done")
+    late = _with_setups("late", {"a": "waits"}, more=", dagrun_timeout=timedelta(seconds=60)")
+    found += [Interrupted("lenient", lenient, ("cancel",)), Interrupted("late", late, (), times_out=True)]
+    rng = random.Random(seed)
+    for number in range(count):
+        held, other = rng.sample(("up", "inner_up", "a", "b", "c", "beside"), 2)
+        kinds = {held: "waits", other: rng.choice(("succeeds", "fails", "retries"))}
+        flags = {name: rng.random() < 0.5 for name in ("include_upstream", "include_downstream", "only_failed")}
+        marks = rng.choices(("success", "failed", "cancel"), k=2)
+        source = _with_setups(f"random_{number}", kinds, rule=rng.choice(("all_success", "all_done", "none_failed")))
+        found.append(Interrupted(f"random_{number}", source, (marks[0], _clear(held, other, **flags), marks[1])))
+    return found

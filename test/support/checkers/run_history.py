@@ -8,13 +8,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.workflow.engine.model.graph import EXIT, ROOT, Definition, Executor, Join, Language, Node, Timer
+from cloudless.workflow.engine.model.dag_files import setups_of
+from cloudless.workflow.engine.model.graph import EXIT, Definition, Executor, Join, Language, Node, Timer
 from cloudless.workflow.engine.model.history import HistoryRecord
-from cloudless.workflow.engine.model.run import ROOT_TOKEN
 from cloudless.workflow.engine.schedules import timers
 
 _FAILED: Final = {"failed", "upstreamFailed"}
-_RUN_ENDS: Final = {"succeeded", "failed", "cancelled"}
 
 
 @dataclass(slots=True)
@@ -75,7 +74,7 @@ class _Checker:
         # By the token of a scope and a node in it:
         self.states: dict[tuple[int, str], list[str]] = defaultdict(list)
         self.starts: Counter[tuple[int, str]] = Counter()
-        self.maybe_cancelled: set[tuple[int, str]] = set()
+        self.moved: set[int] = set()  # the tokens that an operator has cancelled one by one
         self.first_ms: dict[tuple[int, str], int] = {}
 
     def migrate(self, target: Definition) -> None:
@@ -94,8 +93,7 @@ class _Checker:
         node = self.nodes[record.node]
         if subject == "run":
             self._run(verb)
-            if verb in _RUN_ENDS or (verb == "moved" and set(detail["cancelled"]) - self.open.keys()):
-                self._cancel_unstarted()
+            self.moved.update(detail.get("cancelled", ()))
         elif node.hidden:
             return
         elif record.type == "step.started":
@@ -114,7 +112,7 @@ class _Checker:
             visit.excused, visit.has_result, visit.retry_ms, visit.exhausted = True, False, None, False
 
     def _run(self, verb: str) -> None:
-        if verb in _RUN_ENDS:
+        if verb in ("succeeded", "failed", "cancelled"):
             assert not self.open, "the run ends before its steps"
             assert self.running or not self.keys, "the run ends twice"
             assert self.cleaned_up or not (EXIT in self.nodes and self.began), "a run ends without its exit steps"
@@ -123,21 +121,6 @@ class _Checker:
         elif verb != "queued":
             assert verb != "started" or not self.running, "the run starts twice"
             self.running, self.redirected = True, self.redirected or verb != "started"
-
-    def _cancel_unstarted(self) -> None:
-        """A step that is cancelled after its trigger rule held, and before its start, leaves no record."""
-        scopes = {ROOT_TOKEN: ROOT} | {token: visit.start.node for token, visit in self.open.items()}
-        for scope, name in scopes.items():
-            for node in self.nodes.values():
-                unstarted = node.scope == name and not self.starts[scope, node.id]
-                if unstarted and (not node.needs or _may_start(node.trigger, self._seen(scope, node))):
-                    self.maybe_cancelled.add((scope, node.id))
-
-    def _seen(self, scope: int, node: Node) -> list[set[str]]:
-        return [
-            {*self.states[scope, need], *(["cancelled"] if (scope, need) in self.maybe_cancelled else [])}
-            for need in node.needs
-        ]
 
     def _start(self, record: HistoryRecord, node: Node, detail: dict[str, Any]) -> None:
         assert self.running, "a step starts outside its run"
@@ -163,7 +146,12 @@ class _Checker:
         assert not record.token or record.token not in self.ended, "a step completes twice"
         self.ended.add(record.token)
         visit = self.open.pop(record.token, None)
-        if not record.token:
+        if state == "cancelled" and visit is None and record.token not in self.moved and "countsAs" not in detail:
+            if self.nodes[node.scope].dag:
+                return  # it has not ended for its dependents, which must wait for it after a rerun
+        elif "countsAs" in detail:
+            state = detail["countsAs"]
+        elif not record.token:
             self._passed_over(record, node, state)
         elif visit is None:
             assert state != "succeeded" or "error" in detail, "a step succeeds without a start"
@@ -245,7 +233,8 @@ class _Checker:
         scope, owner = record.parent, self.nodes[node.scope]
         self.starts[scope, node.id] += 1
         if node.needs and node.id not in self.changed:
-            assert _may_start(node.trigger, self._seen(scope, node)), "a step starts against its trigger rule"
+            seen = [set(self.states[scope, need]) for need in node.needs]
+            assert _may_start(node.trigger, seen), "a step starts against its trigger rule"
         if self.redirected:
             return
         if owner.dag:
@@ -255,7 +244,8 @@ class _Checker:
             self._joined(scope, node)
 
     def _passed_over(self, record: HistoryRecord, node: Node, state: str) -> None:
-        if not self.redirected:
+        lacks_setup = any(set(self.states[record.parent, each]) - {"succeeded"} for each in setups_of(node))
+        if not self.redirected and not lacks_setup:
             assert all(self.states[record.parent, need] for need in node.needs), "a step is skipped too soon"
             last = [{self.states[record.parent, need][-1]} for need in node.needs]
             assert not _may_start(node.trigger, last), "a step is skipped against its trigger rule"

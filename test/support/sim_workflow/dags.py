@@ -1,23 +1,29 @@
-"""A DAG that catches up on data intervals while it is paused, resumed, applied again and backfilled."""
+"""A DAG that catches up on data intervals while it is paused, resumed, applied again and backfilled.
+It has a setup and a teardown, and some of its runs are marked from outside."""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import random
 from collections import Counter
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
+from cloudless.coordinator.workflows.api import operations, repeats
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import backfills, loop, schedules
+from cloudless.errors import FailedPrecondition
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.workflow.manifests import JOB, spec_of
-from cloudless.workflow.engine.model.run import Status
+from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model.run import Phase, Status
 from cloudless.workflow.engine.tokens.variables import timestamp
 
 _NAME: Final = "hourly"
@@ -26,6 +32,7 @@ _FIRST_MS: Final = 480_000 * _HOUR_MS  # the first logical date
 _INTERVALS: Final = 10
 _BACKFILLED: Final = (-2, 3)  # hours from the first logical date
 _ACT_PAUSE_S: Final = 3.0
+_MARKER: Final = "user/marker"
 
 
 async def run(fabric: Fabric, until_s: float) -> None:
@@ -36,6 +43,10 @@ async def run(fabric: Fabric, until_s: float) -> None:
         await fabric.call(partial(_set_paused, paused=rng.random() < 0.5))
         if rng.random() < 0.4:
             await _deploy(fabric, rng.randrange(_HOUR_MS))
+        if live := [
+            run.id for run, token, _ in fabric.tokens() if (run.header.origin.workflow, token.node) == (_NAME, "b")
+        ]:
+            await _mark(fabric, rng.choice(live), rng.choice((Phase.SUCCEEDED, Phase.FAILED)))
         await asyncio.sleep(_ACT_PAUSE_S)
     await asyncio.sleep(fabric.profile.stall_s)  # a delayed request must not pause it again
     await fabric.call(partial(_set_paused, paused=False))
@@ -46,8 +57,23 @@ async def _deploy(fabric: Fabric, earlier_ms: int) -> None:
     start, end = timestamp(_FIRST_MS + _HOUR_MS - earlier_ms), timestamp(_FIRST_MS + _INTERVALS * _HOUR_MS)
     rules = "timetable: DataInterval, missed: RunAll, concurrency: Allow"
     schedule = f"{{cron: '@hourly', start: '{start}', end: '{end}', {rules}}}"
-    steps = f"a, {JOB}, maxActive: 1", f"b, {JOB}", f"c, {JOB}", "d, needs: [a], set: {x: 1}"
-    await fabric.deploy(_NAME, spec_of(*steps, schedule=schedule, maxActiveRuns="3", maxActiveJobs="2"))
+    steps = (
+        f"a, {JOB}, maxActive: 1, vars: {{_airflow: {{role: setup}}}}",
+        f"b, {JOB}",
+        f"c, {JOB}",
+        "d, needs: [a], set: {x: 1}",
+        "down, needs: [a, b], trigger: allDone, set: {x: 2}, vars: {_airflow: {role: teardown, setups: a}}",
+    )
+    limits = {"maxActiveRuns": "3", "maxActiveJobs": "2"}
+    await fabric.deploy(_NAME, spec_of(*steps, schedule=schedule, vars="{_airflow: {dag: hourly}}", **limits))
+
+
+async def _mark(fabric: Fabric, run_id: int, phase: Phase) -> None:
+    request = repeats.Request(repeats.digest(f"mark/{next(fabric.numbers)}".encode()))
+    target, event = operations.Target(NAMESPACE, run_id, _MARKER, request), events.Cancel("", phase, actor=_MARKER)
+    with suppress(FailedPrecondition):  # it has ended meanwhile
+        await fabric.call(lambda engine: operations.cancel(engine, target, event))
+        fabric.world.counts["marks"] += 1
 
 
 async def _set_paused(engine: RunEngine, *, paused: bool) -> None:
@@ -89,3 +115,12 @@ def check_dates(fabric: Fabric) -> None:
     times = (_FIRST_MS + hour * _HOUR_MS for hour in range(_BACKFILLED[0], _INTERVALS))
     assert found == [(x, x, x + _HOUR_MS, x + _HOUR_MS) for x in times], f"an interval has no run, or two: {found}"
     fabric.world.counts["intervals"] += len(found)
+
+
+def check_teardowns(fabric: Fabric) -> None:
+    """Unless the run was moved or rerun, the teardown succeeds if and only if its setup counts as a success."""
+    for each in _runs(fabric):
+        history = fabric.ledger.history[each.id]
+        if not any(record.type in ("run.moved", "run.rerun") for record in history):
+            ends = {x.node: json.loads(x.detail or "{}").get("countsAs", x.type.removeprefix("step.")) for x in history}
+            assert (ends["a"] == "succeeded") == (ends["down"] == "succeeded"), f"a teardown is wrong: {ends}"

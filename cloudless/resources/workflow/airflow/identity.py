@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.workflow.engine.model.graph import Graph, Language, Node
-from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.model.dag_files import ADDED as ADDED
+from cloudless.workflow.engine.model.dag_files import PART_OF as PART_OF
+from cloudless.workflow.engine.model.dag_files import VARIABLE as VARIABLE
+from cloudless.workflow.engine.model.dag_files import owner as owner
+from cloudless.workflow.engine.model.dag_files import stated as stated
+from cloudless.workflow.engine.model.graph import Graph, Node
 
-VARIABLE: Final = "_airflow"
-ADDED: Final = "_-"  # begins the name of a step that is no task
-PART_OF: Final = "partOf"  # of such a step: the task's step that it prepares
 CAUSES: Final = {  # by Airflow's type of run
     "manual": "manual",
     "operator_triggered": "task",
@@ -17,14 +18,6 @@ CAUSES: Final = {  # by Airflow's type of run
     "backfill": "backfill",
     "asset_triggered": "dataset",
 }
-
-
-def stated(node: Node, name: str) -> str:
-    """`dag` or `file` of the root, and `task` or `operator` of a step. Empty if no DAG file made the node."""
-    for value in (each.value for each in node.inputs):
-        if value.language in (Language.JSON, Language.TEMPLATE) and value.text.startswith(f'{{"{VARIABLE}":{{'):
-            return str(json_values.decode(value.text)[VARIABLE].get(name, ""))
-    return ""
 
 
 def task_id(node: Node) -> str:
@@ -38,8 +31,3 @@ def is_task(graph: Graph, node: Node) -> bool:
 def is_in_dates(node: Node, logical_ms: int) -> bool:
     """Whether a run with that logical date has the task. Airflow creates none outside its start_date and end_date."""
     return int(stated(node, "startMs") or 0) <= logical_ms <= int(stated(node, "endMs") or logical_ms)
-
-
-def owner(node: Node) -> str:
-    """The step of the task that the node is, or is a part of."""
-    return (node.id.startswith(ADDED) and stated(node, PART_OF)) or node.id

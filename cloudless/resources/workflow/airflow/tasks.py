@@ -16,6 +16,7 @@ from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.airflow.assets import Catalog
 from cloudless.resources.workflow.airflow.description import Dag, Findings, Length, Task
 from cloudless.resources.workflow.airflow.execution import Execution, step_of, template
+from cloudless.workflow.engine.model import dag_files
 from cloudless.workflow.engine.values import templates
 
 _TRIGGERS: Final = {
@@ -42,6 +43,11 @@ class TaskCompiler:
         self._dag, self._catalog, self._findings = dag, catalog, findings
         self.execution = Execution(dag, catalog, findings, image=image, code=code)
         self._tasks = {task.id: task for task in dag.tasks}
+        # For each setup, the tasks that its teardowns wait for.
+        self._before_teardowns = {task.id: set[str]() for task in dag.tasks if task.setup}
+        for teardown in (task for task in dag.tasks if task.is_teardown):
+            for setup in self._setups(teardown):
+                self._before_teardowns[setup] |= self._ancestors(teardown)
         self.fails_fast = dag.fail_fast and not any(task.is_teardown for task in dag.tasks)
         if dag.fail_fast and not self.fails_fast:
             findings.warn(
@@ -70,7 +76,19 @@ class TaskCompiler:
         dates = (each and int(datetime.fromisoformat(each).timestamp() * 1000) for each in self._dates(task))
         past = "downstream" if task.waits_for_downstream else task.depends_on_past and "task"
         more = {key: value for key, value in zip(("startMs", "endMs", "past"), (*dates, past), strict=True) if value}
+        if task.setup or task.is_teardown:
+            more[dag_files.ROLE] = dag_files.SETUP if task.setup else dag_files.TEARDOWN
+        if setups := self._setups(task):
+            more[dag_files.SETUPS] = " ".join(map(step_name, setups))
         return {"task": task.id, "operator": templates.escape(task.operator), **more}
+
+    def _setups(self, task: Task) -> list[str]:
+        """A teardown has the setups directly before it. Another task has each setup upstream of it, unless all of that
+        setup's teardowns can run without waiting for the task."""
+        if task.is_teardown or not self._before_teardowns:
+            return sorted(name for name in task.upstream if self._tasks[name].setup)
+        setups = sorted(self._ancestors(task) & self._before_teardowns.keys())
+        return [name for name in setups if task.id in self._before_teardowns[name] or not self._before_teardowns[name]]
 
     def step(self, task: Task) -> dict[str, Any]:
         self._check(task)

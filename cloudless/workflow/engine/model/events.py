@@ -167,7 +167,7 @@ class EffectDone(Event):
 class Cancel(Event):
     reason: str = ""
     phase: Phase = Phase.CANCELLED  # an operator may also mark a run as failed or succeeded
-    stops_exit: bool = False  # also cancels exit steps that are running already
+    stops_exit: bool = False  # also cancels exit steps or teardowns that are running already
 
 
 @dataclass(frozen=True, slots=True)

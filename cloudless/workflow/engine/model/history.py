@@ -22,7 +22,7 @@ class Type(StrEnum):
     STEP_SUCCEEDED = "step.succeeded"  # output, and error if one was caught
     STEP_FAILED = "step.failed"  # error
     STEP_SKIPPED = "step.skipped"  # state: skipped or upstreamFailed
-    STEP_CANCELLED = "step.cancelled"
+    STEP_CANCELLED = "step.cancelled"  # countsAs: see `marking`. A step may be cancelled before its start.
     ITEMS_KEPT = "items.kept"  # count, tokens: the earlier bodies whose finished items a rerun does not repeat
     ATTEMPT_STARTED = "attempt.started"  # type; for a human task, holder and candidates
     ATTEMPT_SUCCEEDED = "attempt.succeeded"  # holder, info; the attempt whose result counts

@@ -42,6 +42,8 @@ TALLY: Final = "tally"  # this and the next two belong to `items`
 KEPT_ITEMS: Final = "kept:"
 RESUMES: Final = "resumes:"
 STOPPED: Final = "stopped"  # belongs to `branches`
+MARKED: Final = "marked"  # the phase and the reason with which `marking` ends the run after its teardowns
+ABANDONED: Final = "abandoned:"  # `marking` has set the step's state, and the step has not done its work
 
 
 class Phase(StrEnum):

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
+from cloudless.workflow.engine.model import dag_files
 from cloudless.workflow.engine.model.graph import Graph, Join, Node, Trigger
-from cloudless.workflow.engine.model.run import Stage, StepState, Token
+from cloudless.workflow.engine.model.run import STEP_STATE, Stage, StepState, Token
 
 _FAILED: Final = (StepState.FAILED, StepState.UPSTREAM_FAILED)
 _WANT_SUCCESS: Final = (
@@ -15,6 +16,7 @@ _WANT_SUCCESS: Final = (
     Trigger.NONE_FAILED,
     Trigger.NONE_FAILED_ONE_SUCCEEDED,
 )
+_STRICT: Final = (Trigger.ALL_SUCCEEDED, Trigger.NONE_FAILED, Trigger.NONE_FAILED_ONE_SUCCEEDED)
 
 
 def triggered(trigger: Trigger, states: Sequence[str | None]) -> StepState | None:
@@ -47,6 +49,48 @@ def triggered(trigger: Trigger, states: Sequence[str | None]) -> StepState | Non
         return StepState.RUNNING
     wants_success = trigger in _WANT_SUCCESS or (trigger is Trigger.ALL_DONE_ONE_SUCCEEDED and not skipped)
     return StepState.UPSTREAM_FAILED if failed and wants_success else StepState.SKIPPED
+
+
+def decided(graph: Graph, node: Node, values: Mapping[str, str]) -> StepState | None:
+    """Like `triggered`, from the values of the node's scope. As in Airflow, a task needs all of its setups to have
+    succeeded whatever its trigger rule, and a teardown needs one."""
+    state = triggered(node.trigger, [values.get(STEP_STATE + need) for need in node.needs])
+    if state is None or node.trigger is Trigger.ALWAYS:
+        return state
+    setups = [values.get(STEP_STATE + each) for each in dag_files.setups_of(node)]
+    if StepState.SUCCEEDED in setups and dag_files.stated(node, dag_files.ROLE) == dag_files.TEARDOWN:
+        return None if _is_still_used(graph, node, values) else state
+    if any(each in _FAILED for each in setups):
+        return StepState.UPSTREAM_FAILED
+    return StepState.SKIPPED if StepState.SKIPPED in setups else state
+
+
+def _is_still_used(graph: Graph, teardown: Node, values: Mapping[str, str]) -> bool:
+    """After a clear, a task between a setup and its teardown can be unfinished although its dependents have ended."""
+    before, todo = set[str](), [teardown.id]
+    for name in todo:
+        todo += (new := set(graph.nodes[name].needs) - before)
+        before |= new
+    unfinished = (graph.nodes[name] for name in before if values.get(STEP_STATE + name) in (None, StepState.RUNNING))
+    setups = set(dag_files.setups_of(teardown))
+    return any(setups.intersection(dag_files.setups_of(node)) for node in unfinished)
+
+
+def waiting_for(graph: Graph, node: Node) -> list[Node]:
+    """Returns the steps that the node's end may decide: its dependents, and the teardowns of its setups."""
+    after_setups = (each for setup in dag_files.setups_of(node) for each in graph.dependents.get(setup, ()))
+    return [*graph.dependents.get(node.id, ()), *(each for each in after_setups if each.trigger is Trigger.ALL_DONE)]
+
+
+def doomed(graph: Graph, states: Mapping[str, str | None]) -> set[str]:
+    """Returns the waiting steps, whose state is None, that a failure is certain to keep from starting."""
+    found, todo = set[str](), [name for name, state in states.items() if state in _FAILED]
+    for name in todo:
+        for node in graph.dependents.get(name, ()):
+            if node.trigger in _STRICT and states.get(node.id, "") is None and node.id not in found:
+                found.add(node.id)
+                todo.append(node.id)
+    return found
 
 
 def joined(graph: Graph, node: Node, siblings: Sequence[Token]) -> list[Token]:

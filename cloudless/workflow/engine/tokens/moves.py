@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.model import dag_files
 from cloudless.workflow.engine.model.graph import (
     Executor,
     Join,
@@ -23,6 +24,7 @@ from cloudless.workflow.engine.model.graph import (
 )
 from cloudless.workflow.engine.model.history import Type
 from cloudless.workflow.engine.model.run import (
+    ABANDONED,
     INPUT,
     OUTPUT,
     PREVIOUS,
@@ -297,7 +299,7 @@ def _open(draft: RunDraft, token: Token, node: Node) -> Token:
 
 def forget_steps(draft: RunDraft, scope: int, nodes: Sequence[Node]) -> None:
     for node in nodes:
-        for prefix in (STEP_STATE, STEP_OUTPUT, STEP_ERROR, REFERENCE):
+        for prefix in (STEP_STATE, STEP_OUTPUT, STEP_ERROR, REFERENCE, ABANDONED):
             draft.put(scope, prefix + node.id, None)
 
 
@@ -318,7 +320,9 @@ def _close(draft: RunDraft, token: Token) -> None:
 def _last_step_failed(draft: RunDraft, scope: Token) -> bool:
     for node in draft.graph.members[scope.node]:
         state = draft.values(scope.id).get(STEP_STATE + node.id)
-        tolerated = state == StepState.FAILED and node.on_error is OnError.CONTINUE
+        tolerated = node.on_error is OnError.CONTINUE and (
+            state == StepState.FAILED or dag_files.is_teardown(draft.graph, node)
+        )
         failed = state in (StepState.FAILED, StepState.UPSTREAM_FAILED) and not tolerated
         if state == StepState.CANCELLED or (failed and node.id not in draft.graph.dependents):
             return True

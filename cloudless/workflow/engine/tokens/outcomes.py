@@ -13,6 +13,7 @@ from cloudless.workflow.engine.model.history import Type
 from cloudless.workflow.engine.model.run import (
     CHECKPOINT,
     INPUT,
+    MARKED,
     OUTPUT,
     REFERENCE,
     ROOT_TOKEN,
@@ -60,22 +61,29 @@ def stop_attempt(draft: RunDraft, token: Token) -> Token:
     return draft.update(token, child=0, due_ms=0, deadline_ms=0, remaining_ms=0)
 
 
-def discard(draft: RunDraft, token: Token, state: StepState, failure: Failure | None = None) -> None:
+def discard(
+    draft: RunDraft, token: Token, state: StepState, failure: Failure | None = None, *, counts_as: str = ""
+) -> None:
     """Records how a token ended, and removes it with its descendants. Its scope does not react."""
     for child in draft.children(token.id):
         discard(draft, child, StepState.CANCELLED)
     if token.child:
         draft.send(CancelChild(token.child))
     output = draft.values(token.id).get(OUTPUT) if state is StepState.SUCCEEDED else None
-    if token.role is not Role.WATCH and (token.visit or state is not StepState.CANCELLED):
+    unstarted = state is StepState.CANCELLED and not token.visit
+    if token.role is not Role.WATCH and (not unstarted or keeps_result(draft, token)):
         skipped = '"skipped"' if state is StepState.SKIPPED else None
         total = (
             str(token.total) if token.total and state is not StepState.SUCCEEDED else None
         )  # some may not have begun
-        draft.record(_RECORDED_AS[state], token, output=output, error=error_json(failure), state=skipped, items=total)
+        detail = {"state": skipped, "items": total, "countsAs": f'"{counts_as}"' if counts_as else None}
+        draft.record(_RECORDED_AS[state], token, output=output, error=error_json(failure), **detail)
         if token.visit:
             hooks.fire(draft, token, "cancelled" if skipped else state.value, failure)
-    keep_result(draft, token, state, output, failure)
+    if unstarted and keeps_result(draft, token) and draft.node(draft.tokens[token.parent]).dag:
+        draft.put(token.parent, STEP_STATE + token.node, None)  # after a rerun, its dependents must wait for it
+    else:
+        keep_result(draft, token, state, output, failure)
     if state in (StepState.FAILED, StepState.CANCELLED):
         items.keep(draft, token)
     draft.remove(token)
@@ -107,7 +115,8 @@ def finish(draft: RunDraft, token: Token, state: StepState, failure: Failure | N
             draft.update(parent, status=Status.READY, stage=Stage.REPEAT)
         return
     if draft.node(parent).dag:
-        start_triggered(draft, parent, draft.graph.dependents.get(token.node, ()))
+        draft.put(parent.id, STEP_STATE + token.node, state.value)  # also if an operator cancels it before its start
+        start_triggered(draft, parent, joins.waiting_for(draft.graph, draft.node(token)))
     close_if_empty(draft, parent)
 
 
@@ -133,7 +142,7 @@ def start_triggered(draft: RunDraft, scope: Token, nodes: Iterable[Node]) -> Non
         if STEP_STATE + node.id in values:
             continue
         draft.cost += len(node.needs) // 4
-        state = joins.triggered(node.trigger, [values.get(STEP_STATE + need) for need in node.needs])
+        state = joins.decided(draft.graph, node, values)
         if state is None:
             continue
         draft.put(scope.id, STEP_STATE + node.id, state.value)
@@ -141,12 +150,17 @@ def start_triggered(draft: RunDraft, scope: Token, nodes: Iterable[Node]) -> Non
             draft.spawn(node.id, scope.id)
         else:
             draft.record(Type.STEP_SKIPPED, Token(0, node.id, scope.id, since_ms=draft.now_ms), state=f'"{state}"')
-            todo += draft.graph.dependents.get(node.id, ())
+            todo += joins.waiting_for(draft.graph, node)
 
 
 def end_run(draft: RunDraft, phase: Phase, failure: Failure | None = None) -> None:
     """With exit steps, the first call starts them and the second ends the run. They cannot undo a failure."""
     root, ending = draft.tokens[ROOT_TOKEN], draft.header.ending
+    if marked := draft.values(ROOT_TOKEN).get(MARKED):
+        draft.put(ROOT_TOKEN, MARKED, None)
+        marked_phase, reason = json_values.decode(marked)
+        if marked_phase != Phase.SUCCEEDED:
+            phase, failure = Phase(marked_phase), Failure("Cancelled", reason)
     if phase is not Phase.SUCCEEDED and draft.steps_in(ROOT_TOKEN):  # else `stop_attempt` has noted them
         branches.note_stopped(draft)
     for child in draft.children(ROOT_TOKEN):

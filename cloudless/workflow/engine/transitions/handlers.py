@@ -28,6 +28,7 @@ from cloudless.workflow.engine.payloads import inputs
 from cloudless.workflow.engine.tokens import moves, outcomes, repetition, sensors, suspects, timeouts
 from cloudless.workflow.engine.tokens.draft import Blocked, RunDraft
 from cloudless.workflow.engine.tokens.hooks import error_json
+from cloudless.workflow.engine.transitions import marking
 from cloudless.workflow.engine.values import large, schemas
 from cloudless.workflow.engine.values.json_values import NULL, encode
 
@@ -308,6 +309,8 @@ def _time_out(draft: RunDraft, token: Token) -> None:
     failure = timeouts.failure_of(node, token)
     if node.work is not None:
         draft.record(Type.ATTEMPT_FAILED, token, holder=_holder(token), error=error_json(failure))
+    elif token.id == ROOT_TOKEN and marking.applies(draft):
+        marking.time_out(draft)
     outcomes.fail_attempt(draft, token, failure)
 
 

@@ -6,10 +6,12 @@ from collections.abc import Sequence
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.model import events
+from cloudless.workflow.engine.model import dag_files, events
 from cloudless.workflow.engine.model.graph import ROOT, Node, OnError
 from cloudless.workflow.engine.model.history import Type
 from cloudless.workflow.engine.model.run import (
+    ABANDONED,
+    MARKED,
     OUTPUT,
     ROOT_TOKEN,
     STEP_ERROR,
@@ -27,6 +29,7 @@ from cloudless.workflow.engine.tokens import branches, event_subprocesses, items
 from cloudless.workflow.engine.tokens.branches import Branch
 from cloudless.workflow.engine.tokens.draft import Blocked, RunDraft
 from cloudless.workflow.engine.tokens.variables import assign, fields_of
+from cloudless.workflow.engine.transitions import marking
 from cloudless.workflow.engine.transitions.handlers import token_of
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.engine.values.json_values import encode
@@ -35,11 +38,17 @@ _PARTS = (Role.WATCH, Role.ITEM)  # of their parent's step
 
 
 def cancel(draft: RunDraft, event: events.Cancel) -> None:
-    if draft.header.phase is event.phase or (draft.header.ending and not event.stops_exit):
+    tears_down = MARKED in draft.values(ROOT_TOKEN)
+    if draft.header.phase is event.phase or ((draft.header.ending or tears_down) and not event.stops_exit):
         return
     _require_unfinished(draft)
     reason = event.reason[: limits.MESSAGE_CHARS_MAX]
-    outcomes.end_run(draft, event.phase, None if event.phase is Phase.SUCCEEDED else Failure("Cancelled", reason))
+    failure = None if event.phase is Phase.SUCCEEDED else Failure("Cancelled", reason)
+    if marking.applies(draft):
+        # A second cancellation stops the teardowns too. A second mark does not, as in Airflow.
+        marking.mark(draft, event.phase, failure, with_teardowns=not tears_down or event.phase is not Phase.CANCELLED)
+    else:
+        outcomes.end_run(draft, event.phase, failure)
 
 
 def _require_unfinished(draft: RunDraft) -> None:
@@ -180,7 +189,7 @@ def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> No
     nodes = [_node(draft, each) for each in dict.fromkeys(event.nodes)]
     if nested := [node.id for node in nodes if node.scope != ROOT or node.host]:
         raise InvalidArgument(f"{nested[0]} is not a top-level step", reason="NotTopLevel", remedy="name its scope")
-    if draft.hidden_entry or not draft.header.started_ms:
+    if draft.hidden_entry or not (draft.header.started_ms or marking.applies(draft)):
         raise FailedPrecondition("this run has no steps to repeat", reason="NothingToRerun", remedy="start a new run")
     if not root.dag and not draft.header.phase.finished:
         raise FailedPrecondition(
@@ -196,6 +205,7 @@ def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> No
     if root.dag and event.downstream:
         nodes = _with_downstream(draft, nodes)
     token = draft.tokens.get(ROOT_TOKEN) or _revive(draft)
+    draft.put(ROOT_TOKEN, MARKED, None)
     draft.steps = draft.history_bytes = 0
     ids = {node.id for node in nodes}
     for live in draft.steps_in(ROOT_TOKEN):
@@ -205,6 +215,8 @@ def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> No
     moves.forget_steps(draft, ROOT_TOKEN, nodes)
     for node in nodes:  # after a step that runs again, the items may have other inputs
         items.plan_rerun(draft, node.id, resumes=(event.keep_items or not event.nodes) and ids.isdisjoint(node.needs))
+    if token.status is Status.READY:
+        return  # the root starts its steps when it opens
     if root.dag:
         outcomes.start_triggered(draft, token, draft.graph.members[ROOT])
         outcomes.close_if_empty(draft, draft.update(token, failure=remaining_failure(draft, token)))
@@ -227,7 +239,8 @@ def _unsuccessful(draft: RunDraft, stopped: Sequence[Branch]) -> list[Branch]:
         settled = (StepState.SUCCEEDED, StepState.SKIPPED, StepState.RUNNING)
         states = {node.id: draft.values(ROOT_TOKEN).get(STEP_STATE + node.id) for node in graph.members.get(ROOT, ())}
         pending = () if draft.header.phase.finished else (None,)
-        return [Branch(each) for each, state in states.items() if state not in (*settled, *pending)]
+        abandoned = {each for each in states if ABANDONED + each in draft.values(ROOT_TOKEN)}
+        return [Branch(x) for x, state in states.items() if state not in (*settled, *pending) or x in abandoned]
     if failure is None or _exit_failed(draft):
         return []
     found = [_resumed(draft, each) for each in stopped]
@@ -257,6 +270,7 @@ def _with_downstream(draft: RunDraft, nodes: Sequence[Node]) -> list[Node]:
         new = [each for each in draft.graph.dependents.get(todo.pop().id, ()) if each.id not in found]
         found |= {each.id: each for each in new}
         todo += new
+    found |= {each: draft.graph.nodes[each] for each in sorted(dag_files.surrounding(draft.graph, found))}
     return list(found.values())
 
 
@@ -264,6 +278,9 @@ def _revive(draft: RunDraft) -> Token:
     timeout_ms, now_ms = draft.graph.root.timeout_ms, draft.now_ms
     draft.set_header(phase=Phase.RUNNING, ended_ms=0, failure=None)
     draft.put(ROOT_TOKEN, OUTPUT, None)
+    if not draft.header.started_ms:  # it was ended while it was queued
+        draft.set_header(started_ms=now_ms)
+        return draft.add(Token(ROOT_TOKEN, ROOT, since_ms=now_ms))
     root = Token(ROOT_TOKEN, ROOT, status=Status.OPEN, stage=Stage.ATTEMPT, attempt=1, attempt_ms=now_ms)
     token = moves.visit(draft, draft.add(root))
     return draft.update(token, deadline_ms=now_ms + timeout_ms if timeout_ms else 0)

@@ -12,6 +12,7 @@ from cloudless.coordinator.workflows.compat.airflow import dag_runs, dags, param
 from cloudless.coordinator.workflows.compat.airflow.parameters import ALL, Condition
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, unsupported
 from cloudless.resources.workflow.airflow import identity
+from cloudless.workflow.engine.model import dag_files
 from cloudless.workflow.engine.model.graph import ROOT, Graph
 
 _FAILED: Final = ("failed", "upstream_failed")
@@ -27,6 +28,7 @@ class Selection:
     states: Collection[str] = ()
     upstream: bool = False
     downstream: bool = False
+    one_run: bool = False  # Airflow then also clears what is downstream of the upstream tasks
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +48,7 @@ def _reached(start: Iterable[str], successors: Mapping[str, Sequence[str]]) -> s
 
 
 def _named(graph: Graph, selection: Selection) -> set[str]:
-    """The top-level steps that the selection names, whatever their state."""
+    """The top-level steps that the selection names, with their setups and teardowns, whatever their state."""
     top = graph.members.get(ROOT, [])
     if selection.task_ids is None:
         return {node.id for node in top}
@@ -55,9 +57,13 @@ def _named(graph: Graph, selection: Selection) -> set[str]:
     after = {node.id: views.downstream(graph, node) for node in top}
     before = {node.id: node.needs for node in top}
     named = {node.id for node in top if identity.task_id(node) in selection.task_ids}
-    return _reached(named, after if selection.downstream else {}) | _reached(
-        named, before if selection.upstream else {}
-    )
+    found = set(named)
+    if selection.upstream:
+        found = _reached(named, before)
+        found |= dag_files.teardowns_of(graph, found)
+    if selection.downstream:
+        found |= _reached(found if selection.one_run and dag_files.stated(graph.root, "dag") else named, after)
+    return found | dag_files.surrounding(graph, found) | dag_files.teardowns_of(graph, found)
 
 
 async def _plan(exchange: Exchange, found: Any, selection: Selection, graphs: dict[int, Graph]) -> Cleared:
@@ -140,7 +146,8 @@ def _selection(given: Mapping[str, Any]) -> Selection:
     if task_ids is not None and not (task_ids and all(isinstance(each, str) for each in task_ids)):
         raise unsupported("body", "task_ids", "list at least one task id, without a map index")
     states = _FAILED if failed else ("running",) if running else ()
-    return Selection(task_ids, states, given.get("include_upstream", False), given.get("include_downstream", False))
+    upstream, downstream = given.get("include_upstream", False), given.get("include_downstream", False)
+    return Selection(task_ids, states, upstream, downstream, one_run="dag_run_id" in given)
 
 
 async def _runs(exchange: Exchange, given: Mapping[str, Any]) -> list[Any]:

@@ -8,10 +8,10 @@ from typing import Final
 
 from cloudless.coordinator.workflows.api.progress import Progress, Step
 from cloudless.resources.workflow.airflow import identity
-from cloudless.workflow.engine.model.graph import Executor, Graph, Node, Trigger
+from cloudless.workflow.engine.model.graph import Executor, Graph, Node
 from cloudless.workflow.engine.model.history import HistoryRecord, Type
 from cloudless.workflow.engine.model.run import Failure, Role, Run, Status
-from cloudless.workflow.engine.tokens import sensors
+from cloudless.workflow.engine.tokens import joins, sensors
 from cloudless.workflow.engine.values import json_values
 
 UNMAPPED: Final = -1
@@ -37,7 +37,6 @@ _LIVE: Final = {
     Status.BACKOFF: "retrying",
     Status.INCIDENT: "incident",
 }
-_STRICT: Final = (Trigger.ALL_SUCCEEDED, Trigger.NONE_FAILED, Trigger.NONE_FAILED_ONE_SUCCEEDED)
 _ENDS: Final = (Type.STEP_SUCCEEDED, Type.STEP_FAILED, Type.STEP_SKIPPED, Type.STEP_CANCELLED)
 
 
@@ -69,6 +68,7 @@ class Instances(Progress):
         self._earlier: dict[str, dict[int, Step]] = {}  # the items before a rerun
         self._tries: dict[tuple[str, int], list[tuple[int, int]]] = {}
         self._poking: set[int] = set()  # tokens whose last attempt was not ready
+        self._marked: set[str] = set()  # steps whose state was set by the end of their run
         self._successes: dict[tuple[str, int], int] = {}
         self._failures: dict[tuple[str, int], int] = {}
 
@@ -89,6 +89,7 @@ class Instances(Progress):
             self._successes[key] = record.sequence
         elif record.type == Type.STEP_STARTED and detail.get("role") == Role.BODY:
             self._earlier[record.node] = self._items.pop(record.node, {})
+            self._marked.discard(record.node)
         elif record.type == Type.ITEMS_KEPT:
             earlier = self._earlier[record.node].items()
             self._items[record.node] = {at: each for at, each in earlier if each.state in ("succeeded", "skipped")}
@@ -104,6 +105,9 @@ class Instances(Progress):
                 item.failure = Failure(error["code"], error["message"])
             if record.type in _ENDS:
                 item.state, item.ended_ms = record.type.removeprefix("step."), record.time_ms
+        elif "countsAs" in detail:
+            self._steps[record.node].state = detail["countsAs"]
+            self._marked.add(record.node)
 
     def of(self, run: Run) -> Iterator[Instance]:
         for token in run.tokens.values():
@@ -117,11 +121,21 @@ class Instances(Progress):
             (_show_abandoned if self.graph.root.fails_fast else _show_doomed)(self.graph, steps)
         for node, step in ((self.graph.nodes[name], step) for name, step in steps.items()):
             items = self._items.get(node.id) if step.started_ms else None
+            if items is not None and node.id in self._marked:
+                items = _marked_items(step, items)
             for index, each in sorted((items or {UNMAPPED: step}).items()):
                 key = (node.id, index)
                 yield Instance(
                     node, index, each, self._tries.get(key, []), self._successes.get(key, 0), self._failures.get(key, 0)
                 )
+
+
+def _marked_items(step: Step, items: dict[int, Step]) -> dict[int, Step]:
+    """Airflow skips the unfinished instances of a mapped task, or else marks all of them, also the finished ones."""
+    unstarted = Step("cancelled", ended_ms=step.ended_ms)
+    every = dict.fromkeys(range(step.items), unstarted) | items
+    kept = ("succeeded", "failed") if step.state == "skipped" else ()
+    return {index: each if each.state in kept else replace(each, state=step.state) for index, each in every.items()}
 
 
 def _show_parts(graph: Graph, steps: dict[str, Step]) -> None:
@@ -136,14 +150,11 @@ def _show_parts(graph: Graph, steps: dict[str, Step]) -> None:
 def _show_abandoned(_graph: Graph, steps: dict[str, Step]) -> None:
     """With fail_fast, Airflow skips every task that has not started."""
     if any(step.state == "failed" for step in steps.values()):
-        steps |= {name: replace(step, state="skipped") for name, step in steps.items() if step.state == "pending"}
+        unstarted = (name for name, x in steps.items() if x.state in ("pending", "cancelled") and not x.started_ms)
+        steps |= {name: replace(steps[name], state="skipped") for name in unstarted}
 
 
 def _show_doomed(graph: Graph, steps: dict[str, Step]) -> None:
     """Airflow shows upstream_failed as soon as it is certain. The engine waits for the other upstream steps."""
-    todo = [name for name, step in steps.items() if step.state in ("failed", "upstreamFailed")]
-    for name in todo:
-        for node in graph.dependents.get(name, ()):
-            if node.trigger in _STRICT and node.id in steps and steps[node.id].state == "pending":
-                steps[node.id] = replace(steps[node.id], state="upstreamFailed")
-                todo.append(node.id)
+    states = {name: None if step.state == "pending" else step.state for name, step in steps.items()}
+    steps |= {name: replace(steps[name], state="upstreamFailed") for name in joins.doomed(graph, states)}

@@ -68,7 +68,7 @@ def test_one_skipped_instance_skips_only_a_strict_successor():
 
 @pytest.mark.parametrize(
     ("failing", "phase", "teardown"),
-    [("up", "Failed", "skipped"), ("work", "Failed", "succeeded"), ("down", "Succeeded", "failed")],
+    [("up", "Failed", "upstreamFailed"), ("work", "Failed", "succeeded"), ("down", "Succeeded", "failed")],
 )
 def test_a_teardown_does_not_decide_the_run(failing, phase, teardown):
     down = task("down", "up", "work", trigger_rule="all_done_setup_success", fails_run=False)
