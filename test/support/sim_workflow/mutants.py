@@ -250,6 +250,13 @@ MUTANTS: Final = (
         _NEIGHBOURS,
     ),
     Mutant(
+        "a mark stops the teardowns",
+        (_CORE + "transitions.marking:mark", "with_teardowns and", "False and"),
+        "a teardown is wrong",
+        _DAGS,
+        first=4,
+    ),
+    Mutant(
         "coordinators count a quota apart",
         (_RUN + "transaction:Transaction.admit", 'self.record("", name)', "pass"),
         "a quota of 4 runs is exceeded",

@@ -104,6 +104,7 @@ async def _phases(fabric: Fabric) -> None:
     pipelines.check_starts(fabric)
     if fabric.profile.dags:
         dags.check_dates(fabric)
+        dags.check_teardowns(fabric)
     await oracle.check_members(fabric)
 
 
