@@ -23,7 +23,10 @@ def dag_run(dag: Any, run_id: str, run_type: str, time: Any, stored: tuple[Any, 
     """`time` is the run's due time, or the date that its user gave it. `stored` is its logical date and the ends of
     its interval; it is empty for a run without a date, and for one that release 0.2 has started."""
     time, timetable, scheduled = pendulum.instance(time), timetables.timed(dag), run_type in ("scheduled", "backfill")
-    if stored and (scheduled or not timetables.is_listed(timetable)):
+    if stored and timetables.is_implicit(dag):
+        logical = pendulum.instance(stored[0])
+        start, end = logical.subtract(days=1), logical
+    elif stored and (scheduled or not timetables.is_listed(timetable)):
         logical, start, end = map(pendulum.instance, stored)
     else:
         start, end = _interval(dag, timetable, time, scheduled=scheduled)

@@ -6,17 +6,19 @@ import functools
 import inspect
 import json
 import os
+import re
 import signal
 import sys
 import traceback
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import timedelta
+from pathlib import Path
 from typing import Any
 
 from airflow.sdk import DAG, Asset, AssetAlias, BaseOperator, XComArg
 from airflow.sdk.execution_time import task_runner
 
-from . import arguments, legacy, loading, partitions, questions, timetables
+from . import arguments, changes, legacy, loading, old_names, partitions, questions, timetables
 from .environment import WRITTEN_FOR
 from .supervisor import Settings
 from .variables import Variables
@@ -44,8 +46,29 @@ def main(words: Sequence[str]) -> int:
         except (Exception, SystemExit) as error:
             errors.append(_error(error, _at(dag, file)))
     with open(output, "w", encoding="utf-8") as target:
-        json.dump({"dags": dags, "errors": errors}, target)
+        json.dump({"dags": dags, "errors": errors, "notices": [] if errors else list(_notices(files))}, target)
     return 0
+
+
+def _notices(files: Sequence[str]) -> Iterator[dict[str, Any]]:
+    """Of the DAG files, the project's modules that they have imported, and those that their tasks may import."""
+    _limit_time()
+    loaded = {os.path.relpath(each) for each in map(_file_of, list(sys.modules.values())) if each}
+    texts = {name: Path(name).read_text("utf-8-sig", "replace") for name in {*files, *loaded}}
+    imports = re.findall(r"(?m)^[ \t]*(?:from|import) .*", "\n".join(texts.values()))
+    words = set(re.findall(r"\w+", " ".join(imports)))
+    later = (path for top in ("dags", "plugins", "include") for path in Path(top).rglob("*.py") if path.stem in words)
+    texts |= {str(path): path.read_text("utf-8-sig", "replace") for path in later if path.is_file()}
+    exists = functools.cache(old_names.exists)
+    for name, text in sorted(texts.items()):
+        for line, message, remedy in sorted({*changes.notices(text, is_old=WRITTEN_FOR in os.environ, exists=exists)}):
+            yield {"at": (name, line), "message": message, "remedy": remedy}
+
+
+def _file_of(module: Any) -> str:
+    """Empty for a module that is not the project's."""
+    path = str(getattr(module, "__dict__", {}).get("__file__"))
+    return path if path.startswith(os.getcwd() + os.sep) and path.endswith(".py") else ""
 
 
 def _limit_time() -> None:
@@ -112,6 +135,7 @@ def _dag(dag: Any, file: str) -> dict[str, Any]:
         "catchup": bool(dag.catchup),
         "is_old": id(dag) in _of_airflow_2,
         "old_catchup": _of_airflow_2.get(id(dag), False) and "AIRFLOW__SCHEDULER__CATCHUP_BY_DEFAULT" not in os.environ,
+        "implicit_schedule": timetables.is_implicit(dag),
         "paused": _is_paused(dag),
         "max_failed_runs": dag.max_consecutive_failed_dag_runs,
         "run_types": sorted(getattr(each, "value", each) for each in dag.allowed_run_types or ()),
@@ -150,6 +174,8 @@ def _stated(item: Any, *names: str) -> list[str]:
 
 
 def _timetable(dag: Any) -> dict[str, Any]:
+    if timetables.is_implicit(dag):
+        return {}
     timetable = dag.timetable
     has_assets = "Asset" in type(timetable).__name__
     return {

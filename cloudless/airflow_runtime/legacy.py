@@ -1,22 +1,34 @@
-"""Accepts the arguments and template variables of Airflow 1 and 2 that Airflow 3 has only renamed."""
+"""Honours the arguments, template variables and meanings of Airflow 1 and 2 that `changes` lists."""
 
 from __future__ import annotations
 
 import functools
+import importlib
+import os
+from datetime import timedelta
 from typing import Any
 
 import pendulum
 from airflow.sdk import DAG, BaseOperator
+from airflow.sdk.api.datamodels._generated import DagRun
 from airflow.sdk.definitions.timetables.interval import CronDataIntervalTimetable, DeltaDataIntervalTimetable
+from airflow.sdk.execution_time import comms, task_runner
 from lazy_object_proxy import Proxy
 
-from . import old_names, timetables
+from . import old_names, old_sqlalchemy, old_xcoms, timetables
+from .environment import WRITTEN_FOR
 
 _OF_TASKS = {"task_concurrency": "max_active_tis_per_dag", "xcom_push": "do_xcom_push"}
+_RULES = {"dummy": "always", "none_failed_or_skipped": "none_failed_min_one_success"}
 
 
 def install() -> None:
-    old_names.install()
+    version = os.environ.get(WRITTEN_FOR, "")
+    adapters = dict.fromkeys(("airflow.task.trigger_rule", "airflow.sdk.api.datamodels._generated"), _add_rules)
+    old_names.install(adapters | ({"sqlalchemy": old_sqlalchemy.adapt} if version else {}))
+    if version:
+        old_xcoms.install(version)
+    _add_attributes()
     dag_init, operator_init = DAG.__init__, BaseOperator.__init__
 
     @functools.wraps(dag_init)
@@ -27,7 +39,10 @@ def install() -> None:
         kept = {
             renamed.get(key, key): each for key, each in kwargs.items() if key not in ("default_view", "orientation")
         }
+        # Airflow 2 ran such a DAG daily. It keeps the data intervals of that, but no run starts unasked.
         dag_init(dag, *args, **kept)
+        if version and "schedule" not in kept:
+            dag.timetable = DeltaDataIntervalTimetable(timedelta(days=1))
         # The logical date was the start of the interval that has just ended.
         if has_intervals and hasattr(dag.timetable, "expression"):
             dag.timetable = CronDataIntervalTimetable(dag.timetable.expression, dag.timetable.timezone)
@@ -41,10 +56,27 @@ def install() -> None:
     def create_operator(cls: Any, *args: Any, **kwargs: Any) -> Any:
         if "execution_date" in kwargs and cls.__name__ in ("TriggerDagRunOperator", "ExternalTaskMarker"):
             kwargs |= {"logical_date": date} if (date := kwargs.pop("execution_date")) else {}
+        if "use_task_execution_day" in kwargs:
+            kwargs["use_task_logical_date"] = kwargs.pop("use_task_execution_day")
         return type.__call__(cls, *args, **kwargs)
 
     type(BaseOperator).__call__ = create_operator
     DAG.__init__, BaseOperator.__init__ = init_dag, init_operator
+
+
+def _add_rules(module: Any) -> None:
+    rules = module.TriggerRule
+    rules._missing_ = lambda name: rules(_RULES[name]) if name in _RULES else None
+    for old, new in _RULES.items():
+        setattr(rules, old.upper(), rules(new))
+
+
+def _add_attributes() -> None:
+    DagRun.execution_date = property(lambda run: run.logical_date)
+    DagRun.external_trigger = property(lambda run: run.run_type in ("manual", "operator_triggered"))
+    instance = task_runner.RuntimeTaskInstance
+    instance.execution_date = property(lambda ti: ti._ti_context_from_server.dag_run.logical_date)
+    DAG.schedule_interval = property(lambda dag: dag.schedule)
 
 
 def context_of(run: Any, dag: Any) -> dict[str, Any]:
@@ -62,8 +94,23 @@ def context_of(run: Any, dag: Any) -> dict[str, Any]:
 
     found: dict[str, Any] = {"execution_date": date, "next_execution_date": following}
     found["prev_execution_date"] = Proxy(previous)
+    found["prev_execution_date_success"] = Proxy(lambda: _previous_success(run))
+    found["triggering_dataset_events"] = Proxy(lambda: _events_by_uri(run))
+    if WRITTEN_FOR in os.environ:
+        found |= {"conf": Proxy(lambda: importlib.import_module("airflow.configuration").conf), "test_mode": False}
     for suffix, form in (("ds", "%Y-%m-%d"), ("ds_nodash", "%Y%m%d")):
         days = {"next": following, "yesterday": date.subtract(days=1), "tomorrow": date.add(days=1)}
         found |= {f"{name}_{suffix}": day.strftime(form) for name, day in days.items()}
         found[f"prev_{suffix}"] = Proxy(lambda form=form: previous() and previous().strftime(form))
     return found
+
+
+def _previous_success(run: Any) -> Any:
+    state = {"dag_id": run.dag_id, "logical_date": run.logical_date, "state": "success"}
+    found = task_runner.SUPERVISOR_COMMS.send(comms.GetPreviousDagRun(**state)).dag_run
+    return found and pendulum.instance(found.logical_date)
+
+
+def _events_by_uri(run: Any) -> dict[str, list[Any]]:
+    events = run.consumed_asset_events
+    return {uri: [each for each in events if each.asset.uri == uri] for uri in (each.asset.uri for each in events)}

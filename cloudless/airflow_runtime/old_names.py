@@ -3,10 +3,13 @@ successor of others."""
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import importlib.machinery
 import importlib.util
+import pkgutil
 import sys
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
@@ -24,6 +27,8 @@ _MOVED = {
     "operators.http_operator": "http.operators.http",
     "operators.sql": "common.sql.operators.sql",
     "operators.docker_operator": "docker.operators.docker",
+    "operators.slack_operator": "slack.operators.slack",
+    "operators.papermill_operator": "papermill.operators.papermill",
     "operators.hive_operator": "apache.hive.operators.hive",
     "sensors.external_task_sensor": "standard.sensors.external_task",
     "sensors.time_delta_sensor": "standard.sensors.time_delta",
@@ -35,6 +40,7 @@ _MOVED = {
     "hooks.postgres_hook": "postgres.hooks.postgres",
     "hooks.mysql_hook": "mysql.hooks.mysql",
     "hooks.sqlite_hook": "sqlite.hooks.sqlite",
+    "hooks.mssql_hook": "microsoft.mssql.hooks.mssql",
     "hooks.dbapi": "common.sql.hooks.sql",
     "hooks.dbapi_hook": "common.sql.hooks.sql",
     "hooks.http_hook": "http.hooks.http",
@@ -74,8 +80,10 @@ _PACKAGES |= {
     "airflow.contrib",
     *(f"airflow.contrib.{x}" for x in ("sensors", "hooks", "operators")),
 }
-# Modules that still exist, with the module that now has each name that they lost.
+_OF_CONF = ("as_dict", "get", "getboolean", "getfloat", "getint", "has_option", "remove_option", "set")
+# Modules that still exist, with the module or object that now has each name that they lost.
 _LOST = {
+    "airflow.configuration": dict.fromkeys(_OF_CONF, "airflow.configuration:conf"),
     "airflow.providers.http.operators.http": {"SimpleHttpOperator": "airflow.providers.http.operators.http"},
     "airflow.operators": {
         "BashOperator": "airflow.providers.standard.operators.bash",
@@ -105,7 +113,9 @@ _REPLACED = {
     "airflow.providers.google.cloud.operators.bigquery": {"BigQueryExecuteQueryOperator": "BigQueryInsertJobOperator"},
     "airflow.utils.dates": {"date_range": "pendulum.interval(start, end).range(unit)"},
 }
-_CHANGED = {*_LOST, *_REPLACED}
+# Importing Airflow 2 imported most of its modules, so code reaches them as attributes of these packages.
+_EAGER = ("airflow", "airflow.utils")
+_CHANGED = {*_LOST, *_REPLACED, *_EAGER}
 
 
 def days_ago(n: int, hour: int = 0, minute: int = 0, second: int = 0, microsecond: int = 0) -> Any:
@@ -142,14 +152,19 @@ class _RemovedModules:
 class _ChangedModules:
     """The first import finder. A module gets its lost names when it is imported, because most are slow to import."""
 
+    def __init__(self, adapters: Mapping[str, Callable[[Any], None]]) -> None:
+        self._adapters, self._watched = adapters, {*_CHANGED, *adapters}
+
     def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
-        spec: Any = importlib.machinery.PathFinder.find_spec(name, path) if name in _CHANGED else None
+        spec: Any = importlib.machinery.PathFinder.find_spec(name, path) if name in self._watched else None
         if spec is not None and spec.loader is not None:
             execute = spec.loader.exec_module
 
             def exec_module(module: Any) -> None:
                 execute(module)
                 _complete()
+                if name in self._adapters:
+                    self._adapters[name](module)
 
             spec.loader.exec_module = exec_module
         return spec
@@ -166,9 +181,12 @@ def _complete() -> None:
 def _lookup(module: str, otherwise: Any) -> Any:
     def lookup(name: str) -> Any:
         if name in _LOST.get(module, ()):
-            return getattr(importlib.import_module(_LOST[module][name]), _RENAMED.get(name, name))
+            return getattr(pkgutil.resolve_name(_LOST[module][name]), _RENAMED.get(name, name))
         if name in _REPLACED.get(module, ()):
             raise ImportError(f"{module} no longer has {name}; use {_REPLACED[module][name]}")
+        if module in _EAGER and name in ("configuration", "dates", "exceptions", "macros", "models", "utils"):
+            with contextlib.suppress(ModuleNotFoundError):
+                return importlib.import_module(f"{module}.{name}")
         if otherwise is None:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         return otherwise(name)
@@ -191,6 +209,20 @@ def _sql_operator(database: str) -> type:
     return Operator
 
 
-def install() -> None:
-    sys.meta_path[:] = [_ChangedModules(), *sys.meta_path, _RemovedModules()]
+def exists(name: str) -> bool:
+    """Whether a dotted name can be imported. Any other failure of its module is not about the name."""
+    try:
+        pkgutil.resolve_name(name)
+    except (ImportError, AttributeError):
+        return False
+    except Exception:
+        return True
+    return True
+
+
+def install(adapters: Mapping[str, Callable[[Any], None]]) -> None:
+    """Each adapter is called with the module of its name, once that is imported."""
+    sys.meta_path[:] = [_ChangedModules(adapters), *sys.meta_path, _RemovedModules()]
     _complete()
+    for name in adapters.keys() & sys.modules.keys():
+        adapters[name](sys.modules[name])

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import re
+import time
 from datetime import UTC, datetime
 from typing import Any
 
@@ -14,6 +15,7 @@ from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
 from . import masked, workspace, xcoms
+from .environment import WRITTEN_FOR
 from .names import step_name
 from .variables import Variables
 from .waiting import Wait
@@ -23,6 +25,10 @@ _UNANSWERED = frozenset(
     ("TaskState", "RetryTask", "DeferTask", "RescheduleTask", "MaskSecret", "SetRenderedFields", "SetRenderedMapIndex")
 )
 _CONNECTION = "AIRFLOW_CONN_"
+_OF_AIRFLOW_2 = {  # the connections that its database had from the start, and that need no server
+    "fs_default": '{"conn_type": "fs", "extra": {"path": "/"}}',
+    "sqlite_default": '{"conn_type": "sqlite", "host": "/tmp/sqlite_default.db"}',
+}
 
 
 class Settings:
@@ -56,7 +62,8 @@ class Settings:
     def get_connection(self, request: Any) -> Any:
         from airflow.sdk import Connection
 
-        if not (text := os.environ.get(_CONNECTION + request.conn_id, "").strip()):
+        default = _OF_AIRFLOW_2.get(request.conn_id, "") if WRITTEN_FOR in os.environ else ""
+        if not (text := os.environ.get(_CONNECTION + request.conn_id, default).strip()):
             return comms.ErrorResponse(error=ErrorType.CONNECTION_NOT_FOUND)
         found = (Connection.from_json if text[0] == "{" else Connection.from_uri)(text, conn_id=request.conn_id)
         fields = {name: getattr(found, name) for name in ("host", "schema", "login", "password", "port", "extra")}
@@ -106,7 +113,17 @@ class Supervisor(Settings):
 
         return fabric.outputs(int(self.given["run"]["id"]), task_id)
 
-    def _xcoms(self, request: Any) -> dict[int, Any]:
+    def latest_first(self, key: str) -> list[str]:
+        """The tasks of this run, ordered by the time at which they have pushed an XCom with the key."""
+
+        def pushed(task_id: str) -> float:
+            outputs = self.outputs(task_id).values()
+            return max((float(each.get("pushed", {}).get(key, 0)) for each in outputs), default=0)
+
+        passed = (each for each in self.dag.task_ids if each == self.task_id or step_name(each) in self.given["steps"])
+        return sorted(passed, key=pushed, reverse=True)
+
+    def stored_xcoms(self, request: Any) -> dict[int, Any]:
         def values(outputs: dict[int, Any]) -> dict[int, Any]:
             found = {}
             for at, each in outputs.items():
@@ -130,24 +147,26 @@ class Supervisor(Settings):
 
     def get_xcom(self, request: Any) -> Any:
         index = -1 if request.map_index is None else request.map_index
-        return comms.XComResult(key=request.key, value=xcoms.value_of(self._xcoms(request).get(index), self.root))
+        return comms.XComResult(key=request.key, value=xcoms.value_of(self.stored_xcoms(request).get(index), self.root))
 
     def get_xcom_count(self, request: Any) -> Any:
-        return comms.XComCountResponse(len=len(self._xcoms(request)))
+        return comms.XComCountResponse(len=len(self.stored_xcoms(request)))
 
     def get_xcom_sequence_item(self, request: Any) -> Any:
         try:
-            stored = list(self._xcoms(request).values())[request.offset]
+            stored = list(self.stored_xcoms(request).values())[request.offset]
         except IndexError:
             return comms.ErrorResponse(error=ErrorType.XCOM_NOT_FOUND)
         return comms.XComSequenceIndexResult(root=xcoms.value_of(stored, self.root))
 
     def get_xcom_sequence_slice(self, request: Any) -> Any:
-        values = list(self._xcoms(request).values())[request.start : request.stop : request.step]
+        values = list(self.stored_xcoms(request).values())[request.start : request.stop : request.step]
         return comms.XComSequenceSliceResult(root=[xcoms.value_of(each, self.root) for each in values])
 
     def set_xcom(self, request: Any) -> None:
         self.output["xcom"][request.key] = request.value
+        if WRITTEN_FOR in os.environ:
+            self.output.setdefault("pushed", {})[request.key] = round(time.time(), 3)
         xcoms.fit(self.output["xcom"], self._room_bytes(), self.root, int(self.given["run"]["id"]))
         if request.mapped_length is not None:
             self.output["length"] = request.mapped_length

@@ -22,6 +22,11 @@ def timed(dag: Any) -> Any:
     return getattr(dag.timetable, "timetable", dag.timetable)
 
 
+def is_implicit(dag: Any) -> bool:
+    """Whether it has only Airflow 2's default of one day, which gives it data intervals but starts no run."""
+    return dag.schedule is None and hasattr(dag.timetable, "delta")
+
+
 def _field(timetable: Any, name: str) -> Any:
     """The SDK's classes have it as a public field, and the scheduler's as a private one."""
     return getattr(timetable, name, None) or getattr(timetable, f"_{name}", None)

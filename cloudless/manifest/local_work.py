@@ -46,6 +46,9 @@ class DagImage:
     workflows: tuple[str, ...] = ()
     pinned: tuple[str, str] | None = None  # its reference by digest and its architecture, if the nodes have it
     may_unpin: bool = False  # the requirements were pinned for another version of Airflow
+    python: str = ""  # the version in `base`, such as 3.12; empty: unknown
+    texts: Mapping[str, str] = field(default_factory=dict)  # of files that are made for the image, or replace one
+    terms: str = ""  # on which the project was applied, as an annotation
 
 
 class Holds(StrEnum):

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from cloudless import airflow_runtime
+from cloudless.ctl.resources.dags import earlier
 from cloudless.testing.airflow.fabric import require_airflow, result
 from cloudless.testing.airflow.server import ENDED, PYTHON
 
@@ -203,3 +204,35 @@ def test_a_scheduled_run_has_the_neighbours_of_airflow_2_and_a_triggered_one_its
         [PYTHON, "-c", NEIGHBOURS], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
     )
     assert done.stdout.splitlines()[-2:] == ["2026-03-06 6 20260310", "2026-03-09 9 20260309"], done.stderr
+
+
+LISTING = """
+import os
+from airflow.sdk import DAG, task
+with DAG("listing"):
+    task(lambda: sorted({"seeds", "hr"} & set(os.listdir())), task_id="look")()
+"""
+
+
+def test_a_project_that_an_earlier_release_applied_gets_further_files_only_when_asked(
+    airflow_fabric, tmp_path, monkeypatch
+):
+    fabric, _ = airflow_fabric
+    write(tmp_path, {"dags/listing.py": LISTING, "seeds/a.csv": ""})
+    fabric.ctl("apply", "-f", str(tmp_path))
+    (stored,) = json.loads(fabric.ctl("get", "workflow", "listing", "-o", "json").stdout)["items"]
+    del stored["metadata"]["annotations"][earlier.ANNOTATION]  # as earlier releases stored it
+    fabric.ctl("apply", "-f", "-", stdin=json.dumps(stored))
+
+    write(tmp_path, {"hr/pay.csv": ""})
+    for is_first in (True, False):
+        said = fabric.ctl("apply", "-f", str(tmp_path)).stderr
+        assert "does not get hr/" in said
+        assert ("to read the stored project" in said) == is_first
+    assert xcoms(airflow_fabric, "listing", "kept") == {"look[-1]": ["seeds"]}
+
+    with monkeypatch.context() as asked:
+        asked.setenv(earlier.ALL_FILES, "1")
+        fabric.ctl("apply", "-f", str(tmp_path))
+    assert "workflow/listing unchanged" in fabric.ctl("apply", "-f", str(tmp_path)).stdout
+    assert xcoms(airflow_fabric, "listing", "all") == {"look[-1]": ["hr", "seeds"]}

@@ -34,10 +34,11 @@ def import_settings(
     cloudlessctl workflow import-settings .
     cloudlessctl workflow import-settings dags/ --overwrite
     """
-    from cloudless.ctl.resources.dags import files, stated_settings, stored_settings
+    from cloudless.ctl.resources.dags import files, stored_settings
 
     try:
         bundles, _ = files.divide([directory], recursive=False)
+        confidential = bundles[0].confidential() if bundles else {}
     except OSError as error:
         raise InvalidArgument(f"cannot read {error.filename}: {error.strerror}") from None
     if not bundles:
@@ -45,7 +46,7 @@ def import_settings(
     stored, items = stored_settings.read(app), []
     for warning in bundles[0].setup.warnings:
         app.note(safe(f"warning: {warning}"))
-    for name, stated in stated_settings.for_secrets(bundles[0].setup).items():
+    for name, stated in confidential.items():
         kept = set() if overwrite else stored.keys()[name]
         if values := {key: each.value.encode(errors="replace") for key, each in stated.items() if key not in kept}:
             stored_settings.put(app, stored, name, values)

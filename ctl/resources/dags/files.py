@@ -9,15 +9,27 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
+from cloudless.airflow_runtime import PROJECT, SETTINGS, changes
 from cloudless.airflow_runtime.environment import WRITTEN_FOR
-from cloudless.ctl.resources.dags import contents, setup, stated_settings
-from cloudless.ctl.resources.dags.contents import DAGS, Contents
+from cloudless.ctl.resources.dags import dbt, project, setup, stated_settings
 from cloudless.ctl.resources.dags.ignoring import is_hidden_from_airflow, walk
+from cloudless.ctl.resources.dags.project import DAGS, Contents
 from cloudless.ctl.resources.dags.requirements import Requirements, requirements_of
-from cloudless.ctl.resources.dags.text import is_shared, text_of
+from cloudless.ctl.resources.dags.setup import Stated
+from cloudless.ctl.resources.dags.text import is_shared, mentioned, text_of, texts_of
 from cloudless.manifest.compose_files import DEFAULT_NAMES
 
 _MANIFESTS: Final = (".yaml", ".yml", ".json")
+
+
+class Terms(msgspec.Struct, frozen=True):
+    """What the first `apply` of a project has settled, and later ones keep. It is stored with each workflow."""
+
+    version: int = 1
+    kept: tuple[str, ...] | None = None  # the top-level entries that an earlier release took; None: it gets all
+    assumed: str = ""  # the version of Airflow, if the project states none
 
 
 @dataclass
@@ -28,6 +40,7 @@ class Bundle:
     whole: bool = False  # all of the directory belongs to them
     dag_files: list[Path] = field(default_factory=list)
     is_complete: bool = False  # `dag_files` has all of the directory's
+    earlier: Terms | None = None  # None: the project is new
 
     def name_of(self, path: Path) -> str:
         return f"{DAGS}/{path.relative_to(self.root).as_posix()}"
@@ -40,18 +53,39 @@ class Bundle:
     def contents(self) -> Contents:
         """Raises InvalidArgument."""
         if self.whole and not is_shared(self.root):
-            return contents.of_project(self.root, self.dag_files, self.setup)
-        return contents.of_files(self.root, self.dag_files)
+            return project.of_project(self.root, self.dag_files, self.setup, (self.earlier or Terms()).kept)
+        return project.of_files(self.root, self.dag_files)
 
     def code(self) -> dict[str, Path]:
         """By name in the project."""
         return self.contents.files
 
     @cached_property
+    def terms(self) -> Terms:
+        if self.earlier:
+            return self.earlier
+        return Terms(assumed="2" * changes.is_for_airflow_2(map(text_of, self.every_dag_file())))
+
+    @cached_property
+    def profiles(self) -> dbt.Profiles:
+        """A project that keeps its files also keeps its profiles as they are, because its tasks may have no secret."""
+        found = dbt.profiles_in(self.code())
+        return dbt.Profiles(found.packages) if self.earlier and self.earlier.kept is not None else found
+
+    def confidential(self) -> dict[str, dict[str, Stated]]:
+        """The settings for the fabric's secrets, by secret and key."""
+        found = stated_settings.for_secrets(self.setup)
+        return found | {SETTINGS: found[SETTINGS] | self.profiles.passwords}
+
+    @cached_property
     def packages(self) -> Requirements:
         places = (self.root, *((self.root.parent,) if self.root.name == DAGS else ()), self.setup.base)
         listed = [path for each in places if (path := each / "requirements.txt").is_file()]
-        return requirements_of([] if self.setup.requirement_files else listed[:1], self.setup, self.code().values())
+        listed = listed or [path for name, path in self.code().items() if name == "requirements.txt"]
+        given = [name for name in self.code() if name.startswith((f"{DAGS}/", "plugins/", "include/"))]
+        used = [self.code()[name] for name in mentioned(texts_of(self.code()), given)]
+        listed = [] if self.setup.requirement_files else listed[:1]
+        return requirements_of(listed, self.setup, used, self.terms.assumed, self.profiles.packages)
 
     def requirements(self) -> list[str]:
         return list(self.packages.lines)
@@ -60,12 +94,18 @@ class Bundle:
         """The defaults in its image. Before Airflow 3, every schedule had data intervals."""
         old = {f"AIRFLOW__SCHEDULER__CREATE_{kind}_DATA_INTERVALS": "True" for kind in ("CRON", "DELTA")}
         old[WRITTEN_FOR] = self.packages.version
-        return (old if self.packages.version[:1] in ("1", "2") else {}) | stated_settings.for_image(self.setup)
+        found = old if self.packages.version[:1] in ("1", "2") else {}
+        for name in (each for link, each in self.contents.links.items() if "/.dbt" in link):  # tasks have another home
+            found["DBT_PROFILES_DIR"] = f"{PROJECT}/{name}".removesuffix("/profiles.yml")
+        return found | stated_settings.for_image(self.setup)
+
+    def every_dag_file(self) -> list[Path]:
+        """Also those that are not applied now."""
+        return sorted(_dag_files(self.root, self, has_manifests=False) if self.whole else []) or self.dag_files
 
     def all_dag_files(self) -> list[str]:
         """Those in the image."""
-        every = _dag_files(self.root, self, has_manifests=False) if self.whole else self.dag_files
-        return [name for name in map(self.name_of, sorted(every)) if name in self.code()]
+        return [name for name in map(self.name_of, sorted(self.every_dag_file())) if name in self.code()]
 
     def ignore_syntax(self) -> str:
         """Airflow 3 changed the default."""

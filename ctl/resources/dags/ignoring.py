@@ -26,6 +26,16 @@ _CREDENTIALS: Final = re.compile(
     re.I,
 )
 _PRIVATE_KEY: Final = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY")
+_SETTINGS: Final = (".yaml", ".yml", ".json", ".toml", ".ini", ".cfg", ".conf", ".properties")
+# A setting with a literal value. Templates, variables and the defaults of tutorials are no secrets.
+_DEFAULTS: Final = "postgres|airflow|admin|root|password|changeme|null|none|true|false"
+PASSWORD: Final = re.compile(
+    r"""(?:^|[{,])[ \t]*["']?[\w.-]{0,80}?(?<![a-z])"""
+    r"""(?:pass(?:word|wd|phrase)?|secret|token|(?:api|access|secret|private)_?key)["']?[ \t]*[:=][ \t]*"""
+    rf"""(?!["']?(?:[{{$<%|>&*!\[]|your|(?:{_DEFAULTS})["']?[ \t]*(?:[,}}#]|$)))["']?[^\s"'#]"""
+    rf"""|://[^\s:/@]*:(?![{{$<%]|(?:{_DEFAULTS})@)[^\s/@]+@""",
+    re.I | re.M,
+)
 _KEY_BYTES_MAX: Final = 2**16
 _LOCAL_FILES: Final = re.compile(r"airflow\.db(-\w+)?|airflow-.*\.(pid|err|out|log)")
 _LOCAL_MARKS: Final = ("pyvenv.cfg", "conda-meta", "PG_VERSION", "ibdata1", "WiredTiger", ".minio.sys")
@@ -49,9 +59,9 @@ class Exclusions:
     """`base` has the .dockerignore. A rule that excludes all of `dags` is about something else, such as Astronomer's
     separate upload of it. So is a rule of .dockerignore for all of a directory that Compose mounts."""
 
-    def __init__(self, base: Path, dags: Path, mounted: Iterable[Path] = ()) -> None:
+    def __init__(self, base: Path, dags: Path, mounted: Iterable[Path] = (), top: Path | None = None) -> None:
         self._base, self._dags = base, dags
-        self._top = repository_of(base) or base
+        self._top = top or repository_of(base) or base
         self._git = cache(self._git_patterns)
         lines = [each.strip() for each in text_of(base / ".dockerignore").splitlines()]
         rules = [(x[0] == "!", posixpath.normpath(x.lstrip("!/"))) for x in lines if x and x[0] != "#"]
@@ -67,12 +77,19 @@ class Exclusions:
             is_logs = path.name == "logs" and not any(path.glob("*.py"))
             if is_logs or path.name == "node_modules" or any(os.path.exists(path / x) for x in _LOCAL_MARKS):
                 return LOCAL
-            return CREDENTIALS if path.name.startswith(".") or is_shared(path) else ""
+            if (path.name.startswith(".") and path.name != ".dbt") or is_shared(path):
+                return CREDENTIALS
+            is_wanted = any(each.is_relative_to(path) for each in (self._dags, *self.asked))
+            return ".gitignore" if not is_wanted and self._by_git(path) else ""
         if _LOCAL_FILES.fullmatch(path.name):
             return LOCAL
         if path.name.startswith(".") or _CREDENTIALS.fullmatch(path.name) or _has_key(path):
             return CREDENTIALS
         return ".dockerignore" if self._by_docker(path) else ".gitignore" if self._by_git(path) else ""
+
+    def is_foreign(self, path: Path) -> bool:
+        """Whether it is a repository of its own, and no submodule."""
+        return os.path.isdir(path / ".git") and path not in self._tracked
 
     def _by_docker(self, path: Path) -> bool:
         if not self._docker or not path.is_relative_to(self._base):
@@ -89,18 +106,33 @@ class Exclusions:
         return False
 
     def _git_patterns(self, directory: Path) -> list[Any]:
-        found = _patterns(text_of(directory / ".gitignore").splitlines())
+        files = [directory / ".gitignore"]
+        if directory == self._top:
+            usual = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config", "git/ignore")
+            of_user = self._ask_git("config", "--path", "core.excludesFile").strip() or usual
+            files = [directory / of_user, directory / ".git/info/exclude", *files]
+        found = _patterns(line for path in files for line in text_of(path).splitlines())
         is_above = directory in self._dags.parents
         return [each for each in found if not (is_above and _verdict([each], self._dags, directory))]
 
     @cached_property
     def _tracked(self) -> set[Path]:
-        """.gitignore does not apply to what is committed."""
-        command = ["git", "-c", "core.fsmonitor=false", "-C", str(self._top), "ls-files", "-z"]
+        """The committed files, also of submodules, and their directories. .gitignore does not apply to them."""
+        names = [Path(each) for each in self._ask_git("ls-files", "-z", "--recurse-submodules").split("\0")]
+        return {self._top / each for each in {*names, *(parent for name in names for parent in name.parents)}}
+
+    def _ask_git(self, *words: str) -> str:
+        """Returns nothing if there is no git, or no repository."""
+        command = ["git", "-c", "core.fsmonitor=false", "-C", str(self._top), *words]
         with suppress(OSError, subprocess.SubprocessError):
-            listed = subprocess.run(command, capture_output=True, check=True, timeout=60).stdout
-            return {self._top / os.fsdecode(name) for name in listed.split(b"\0")}
-        return set()
+            return os.fsdecode(subprocess.run(command, capture_output=True, check=True, timeout=60).stdout)
+        return ""
+
+
+def has_password(path: Path) -> bool:
+    """Whether it is a file of settings with a literal password. Those of dbt's profiles become secrets instead."""
+    is_settings = path.suffix in _SETTINGS and path.name != "profiles.yml" and path.is_file()
+    return is_settings and path.stat().st_size <= _KEY_BYTES_MAX and PASSWORD.search(text_of(path)) is not None
 
 
 def _has_key(path: Path) -> bool:

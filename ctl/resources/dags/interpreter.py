@@ -13,7 +13,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -29,6 +29,8 @@ from cloudless.api.v1 import airflow_pb2, configmap_pb2, secret_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags import jobs
 from cloudless.errors import FailedPrecondition
+from cloudless.host import package_tools
+from cloudless.host.python_packages.pip_settings import PipSettings
 from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
 from cloudless.resources.workflow.airflow.description import Description
@@ -38,6 +40,8 @@ PYTHON_VARIABLE: Final = "CLOUDLESS_AIRFLOW_PYTHON"
 RUNTIME: Final = f"app/{airflow_runtime.PACKAGE}"
 _RELOCATED: Final = (".py", ".yaml", ".yml", ".json", ".toml", ".cfg", ".ini")
 _ENVIRONMENTS_KEPT: Final = 3
+# Compiling these takes many minutes, and the image has no compiler.
+_WHEELS_ONLY: Final = [f"--only-binary={each}" for each in ("pandas", "numpy", "pyarrow", "scipy", "scikit-learn")]
 _FREE_BYTES_MIN: Final = 32 * 2**20
 # Connections hold passwords, so they are neither in the job's spec nor in a command.
 _LAUNCHER: Final = """\
@@ -80,6 +84,11 @@ def stage(image: DagImage, target: Path) -> None:
     for copy, path in (own | {project / name: path for name, path in image.code.items()}).items():
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, copy)
+    for name, text in image.texts.items():
+        (project / name).parent.mkdir(parents=True, exist_ok=True)
+        (project / name).unlink(missing_ok=True)
+        (project / name).write_text(text, encoding="utf-8", newline="")
+        (project / name).chmod(0o755 if text.startswith("#!") else 0o644)
     (runtime / airflow_runtime.DESCRIPTORS).write_bytes(_descriptors())
     layout = {"directories": image.directories, "links": dict(image.links), "environment": dict(image.environment)}
     stated = {"version": MANIFEST_VERSION, "requirements": image.requirements, "dag_files": image.dag_files, **layout}
@@ -113,6 +122,7 @@ def describe(
     remedy = f"{python} needs Airflow {airflow_runtime.AIRFLOW_VERSION}, and no file may end its process"
     # The paths among the fabric's settings are those of a task.
     kept = {**environment, "AIRFLOW_HOME": PROJECT}
+    kept["PATH"] = os.pathsep.join((os.path.dirname(python), kept.get("PATH", os.defpath)))  # an import may run dbt
     kept = {
         name: re.sub(rf"^(?={PROJECT}\b|{ASTRONOMER}\b)", lambda _: str(staged), each) for name, each in kept.items()
     }
@@ -168,12 +178,22 @@ def _decoded(data: bytes) -> Imported:
         raise FailedPrecondition(f"cannot describe the DAGs: {error}", reason="AirflowFailed") from None
 
 
-def python_with(app: App, requirements: Sequence[str]) -> str:
-    """An interpreter that has the requirements. Raises FailedPrecondition (AirflowFailed)."""
+def find_python(version: str) -> str | None:
+    """Returns the path of an interpreter of that version on this machine, such as for 3.12."""
+    if version == "{}.{}".format(*sys.version_info):
+        return sys.executable
+    with suppress(FailedPrecondition, OSError):
+        command = [package_tools.uv(), "python", "find", "--system", "--no-project", "--no-python-downloads", version]
+        return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip() or None
+    return None
+
+
+def python_with(app: App, requirements: Sequence[str], base: str = sys.executable) -> str:
+    """An environment of the interpreter `base` that has the requirements. Raises FailedPrecondition."""
     if chosen := app.environment.get(PYTHON_VARIABLE):
         return os.path.abspath(shutil.which(chosen) or chosen)
     cache = Path(app.environment.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "cloudless/airflow"
-    prefix = cache / hashlib.sha256("\n".join((sys.version, *requirements)).encode()).hexdigest()[:16]
+    prefix = cache / hashlib.sha256("\n".join((sys.version, base, *requirements)).encode()).hexdigest()[:16]
     if not prefix.exists():
         try:
             cache.mkdir(parents=True, exist_ok=True)
@@ -183,7 +203,7 @@ def python_with(app: App, requirements: Sequence[str]) -> str:
                     unused = sorted(cache.glob("[!.]*"), key=os.path.getmtime)[:-_ENVIRONMENTS_KEPT]
                     for old in (*unused, *cache.glob(".*")):  # a killed command leaves a hidden one
                         shutil.rmtree(old, ignore_errors=True)
-                    _install(prefix, requirements)
+                    _install(prefix, requirements, base)
         except OSError as error:
             message = f"cannot install Airflow into {cache}: {error}"
             remedy = "set XDG_CACHE_HOME to a writable directory with free space"
@@ -201,18 +221,22 @@ def _locked(app: App, cache: Path) -> AbstractContextManager[Any]:
         return lock.acquire()
 
 
-def _install(prefix: Path, requirements: Sequence[str]) -> None:
+def _install(prefix: Path, requirements: Sequence[str], base: str) -> None:
     remedy = f"correct requirements.txt, or set {PYTHON_VARIABLE} to a Python that has these packages"
     with tempfile.TemporaryDirectory(prefix=".", dir=prefix.parent) as work:
         partial, listed = Path(work, "venv"), Path(work, "requirements.txt")
         listed.write_text("\n".join(requirements), encoding="utf-8")
-        pip = [str(partial / "bin/python"), "-I", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+        uv = [package_tools.uv(), "--quiet", "--no-config", "--system-certs", "--no-python-downloads", "--color=never"]
+        has_own_index = any(line.startswith(("-i", "--index-url")) for line in requirements)
+        settings = {"UV_CACHE_DIR": str(prefix.parent.with_name("uv")), "UV_INDEX_STRATEGY": "unsafe-best-match"}
+        settings |= PipSettings().environment(Path.cwd(), has_own_index=has_own_index)
+        install = [*uv, "pip", "install", f"--python={partial}", *_WHEELS_ONLY, f"--requirements={listed}"]
         try:
-            _run([sys.executable, "-m", "venv", str(partial)], "create a virtual environment", remedy)
-            _run([*pip, "--no-compile", f"--requirement={listed}"], "install the requirements", remedy)
+            create = [*uv, "venv", "--relocatable", "--no-project", f"--python={base}", str(partial)]
+            _run(create, "create a virtual environment", remedy, env=settings)
+            _run(install, "install the requirements", remedy, env=settings)
         except FailedPrecondition as error:
-            # venv hides the output of ensurepip, so its error does not name a full disk.
-            if f"[Errno {errno.ENOSPC}]" not in str(error) and shutil.disk_usage(work).free >= _FREE_BYTES_MIN:
+            if os.strerror(errno.ENOSPC) not in str(error) and shutil.disk_usage(work).free >= _FREE_BYTES_MIN:
                 raise
             remedy = f"a disk is full: free space in {prefix.parent} (XDG_CACHE_HOME) or the temporary directory"
             raise FailedPrecondition(error.message, reason="AirflowFailed", remedy=remedy) from None

@@ -8,20 +8,22 @@ import os
 import re
 import sys
 import tempfile
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.airflow_runtime import PYTHON_MAX
+import msgspec
+
 from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
-from cloudless.ctl.resources.dags import interpreter, jobs, stored_settings, summary
+from cloudless.ctl.resources.dags import earlier, interpreter, jobs, stored_settings, summary
 from cloudless.ctl.resources.dags.files import Bundle
 from cloudless.ctl.resources.dags.importing import Importer
 from cloudless.ctl.resources.dags.requirements import installed
+from cloudless.ctl.resources.dags.text import mentioned, texts_of
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.manifest import Parsed, Problem, Source, parse
 from cloudless.manifest.built_images import PinnedImage
@@ -32,8 +34,7 @@ from cloudless.resources.workflow.airflow.dags import compile_dags
 from cloudless.resources.workflow.airflow.description import Dag, Description, Findings
 
 BASE_VARIABLE: Final = "CLOUDLESS_AIRFLOW_BASE"
-_BASE: Final = "docker.io/library/python:{}.{}-slim".format(*min(sys.version_info[:2], PYTHON_MAX))
-_TEXT: Final = (".py", ".sql", ".sh", ".bash", ".j2", ".jinja", ".html")
+_BASE: Final = "docker.io/library/python:{python}-slim"
 
 Build = Callable[[App, DagImage], PinnedImage]  # puts the image on the nodes
 
@@ -50,8 +51,13 @@ def with_dags(
 
 
 def compiled(parsed: Parsed, image: DagImage, description: Description, files: Sequence[str], namespace: str) -> Parsed:
-    findings = Findings()
-    found = compile_dags(description, findings, image=image.reference, code_of=_texts(image.code))
+    findings, texts = Findings(), texts_of(image.code)
+    findings.warnings += [Problem(*each.at, 0, "", each.message, each.remedy) for each in description.notices]
+
+    def code_of(file: str) -> str:
+        return "\n".join(texts[name] for name in mentioned(texts, [file]))
+
+    found = compile_dags(description, findings, image=image.reference, code_of=code_of)
     if not description.dags and not description.errors:
         remedy = "create a DAG at the top level of the file, or call its @dag function there"
         findings.problems.append(Problem(files[0], 0, 0, "", "no DAG is defined", remedy))
@@ -74,7 +80,9 @@ def compiled(parsed: Parsed, image: DagImage, description: Description, files: S
 
 
 def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -> tuple[DagImage, Description]:
-    base = app.environment.get(BASE_VARIABLE) or _BASE
+    bundle = replace(bundle, earlier=None if offline else earlier.terms_of(app, bundle))
+    pattern = app.environment.get(BASE_VARIABLE) or _BASE
+    base = pattern.replace("{python}", bundle.packages.python)
     if not os.path.isfile(base) and (not is_image_reference(base) or ".tar" in base):
         raise InvalidArgument(f"{BASE_VARIABLE}: {base[:200]!r} is neither a file nor the name of an image")
     image = DagImage(
@@ -88,11 +96,15 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
         environment=bundle.environment(),
         dag_files=tuple(bundle.all_dag_files()),
         may_unpin=bool(bundle.packages.version),
+        python=bundle.packages.python if base != pattern else "",
+        texts=bundle.contents.texts | bundle.profiles.texts,
+        terms=msgspec.json.encode(bundle.terms).decode(),
     )
     settings = None if offline else stored_settings.read(app)
     for line in summary.notes(bundle, settings.keys() if settings else {}):
         app.note(table.safe(line))
-    python, names = _local_python(app, image, offline=not build), list(map(bundle.name_of, bundle.dag_files))
+    python = _local_python(app, image, bundle.packages.python, offline=not build)
+    names = list(map(bundle.name_of, bundle.dag_files))
     with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
         staged = Path(work).resolve()
         interpreter.stage(image, staged)
@@ -107,7 +119,7 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
     return replace(image, imported=record), found.description
 
 
-def _local_python(app: App, image: DagImage, *, offline: bool) -> str | None:
+def _local_python(app: App, image: DagImage, version: str, *, offline: bool) -> str | None:
     """None: a job must import the files."""
     if jobs.is_wanted(app):
         if offline:
@@ -118,8 +130,17 @@ def _local_python(app: App, image: DagImage, *, offline: bool) -> str | None:
         if not offline:
             return None
         app.note(table.safe(f"warning: this command starts no job, so the DAG files are read without {paths}"))
+    base = sys.executable if app.environment.get(interpreter.PYTHON_VARIABLE) else interpreter.find_python(version)
+    if base is None:
+        instead = "a job imports the DAG files" if image.python and not offline else "its own imports the DAG files"
+        app.note(f"note: this machine has no Python {version}, so {instead}; `uv python install {version}` adds it")
+        if image.python and not offline:
+            return None
+        image = replace(image, may_unpin=True)
     try:
-        return installed(app, image, lambda each: interpreter.python_with(app, each.requirements))
+        return installed(
+            app, image, lambda each: interpreter.python_with(app, each.requirements, base or sys.executable)
+        )
     except FailedPrecondition as error:
         if offline:
             raise
@@ -134,20 +155,6 @@ def _digest(staged: Path, requirements: Iterable[str], base: str) -> str:
         with path.open("rb") as file:
             parts.append(f"{name} {path.stat().st_mode & 0o100} {hashlib.file_digest(file, 'sha256').hexdigest()}")
     return hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:16]
-
-
-def _texts(code: Mapping[str, Path]) -> Callable[[str], str]:
-    """A DAG file's text, with that of the files whose names it mentions, directly or not."""
-    texts = {name: path.read_text("utf-8", "replace") for name, path in code.items() if path.suffix in _TEXT}
-
-    def code_of(file: str) -> str:
-        found = [file]
-        for name in found:
-            words = set(re.findall(r"[\w-]+", texts[name]))
-            found += [x for x in texts if x not in found and Path(x.removesuffix("/__init__.py")).stem in words]
-        return "\n".join(texts[name] for name in found)
-
-    return code_of
 
 
 def _checked(dag: Dag, manifest: Any, namespace: str, others: Parsed, findings: Findings) -> list[Document]:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
-from cloudless.airflow_runtime import AIRFLOW_VERSION
+from cloudless.airflow_runtime import AIRFLOW_VERSION, PYTHON_MAX
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags.setup import Setup
 from cloudless.ctl.resources.dags.text import text_of
@@ -22,7 +23,9 @@ _PROVIDERS: Final = (
     *("amazon", "cncf.kubernetes", "docker", "ftp", "google", "http", "imap", "microsoft.azure", "postgres"),
     *("redis", "sftp", "slack", "snowflake", "sqlite", "ssh"),
 )
-_MODULES: Final = {"psycopg2": "psycopg2-binary"} | {x: x for x in ("pandas", "numpy", "boto3", "pyarrow", "pytz")}
+_MODULES: Final = {"psycopg2": "psycopg2-binary", "bs4": "beautifulsoup4", "sklearn": "scikit-learn"} | {
+    each: each for each in ("pandas", "numpy", "boto3", "pyarrow", "pytz", "sqlalchemy")
+}
 _AIRFLOW: Final = re.compile(r"apache[-_]airflow(?:[-_]core|[-_]task[-_]sdk)?(\[[^]]*\])?\s*([=<>~!;].*)?", re.I)
 _PINNED: Final = re.compile(r"([\w.-]+(?:\[[^]]*\])?)\s*[=<>~!][^;]*(;.*)?")
 _CONSTRAINTS: Final = re.compile(r"(?:-c|--constraint)[ =]+\S*airflow/constraints-(\d[\d.]*\d)?.*")
@@ -34,51 +37,134 @@ _OF_AIRFLOW: Final = re.compile(
 )
 
 
+class _Release(NamedTuple):
+    python: int  # the minor version of its default image, or the oldest that the runtime supports
+    pandas: str
+    numpy: str
+
+
+# From the constraints that Airflow publishes. A row holds until the next release in the table.
+_RELEASES: Final = {
+    (1, 0): _Release(11, "1.1.4", "1.19.4"),
+    (2, 0): _Release(11, "1.2.4", "1.20.2"),
+    (2, 1): _Release(11, "1.3.3", "1.20.3"),
+    (2, 2): _Release(11, "1.3.5", "1.21.5"),
+    (2, 6): _Release(11, "1.5.3", "1.24.4"),
+    (2, 7): _Release(11, "2.0.3", "1.24.4"),
+    (2, 8): _Release(11, "2.1.4", "1.24.4"),
+    (2, 9): _Release(12, "2.1.4", "1.26.4"),
+    (3, 1): _Release(12, "2.3.3", "2.4.2"),
+    (3, 2): _Release(13, "2.3.3", "2.4.6"),
+}
+_UNTIL: Final = (3, 3)
+_OLDEST: Final = {"pandas": "1.5.3", "numpy": "1.24.4"}  # of the last series that has wheels for Python 3.11
+# For each minor version of Python, the first releases that have wheels for it.
+_FIRST_WHEELS: Final[dict[int, dict[str, tuple[int, ...]]]] = {
+    11: {"pandas": (1, 5, 1), "numpy": (1, 23, 2)},
+    12: {"pandas": (2, 1, 1), "numpy": (1, 26), "dbt-core": (1, 7)},
+    13: {"pandas": (2, 2, 3), "numpy": (2, 1), "dbt-core": (1, 10), "psycopg2-binary": (2, 9, 10)},
+    14: {"pandas": (2, 3, 3), "numpy": (2, 3, 2), "dbt-core": (1, 12), "psycopg2-binary": (2, 9, 11)},
+}
+
+
 @dataclass(frozen=True, slots=True)
 class Requirements:
     lines: tuple[str, ...]  # for pip. Airflow's is the first
-    version: str  # the other version of Airflow that the project was written for, if it states one
+    version: str  # the other version of Airflow that the project was written for, if it states one or is assumed to
     unpinned: tuple[str, ...]
+    python: str
+    differences: tuple[str, ...]  # from the project's own installation
+    is_assumed: bool
 
 
-def requirements_of(listed: Iterable[Path], setup: Setup, code: Iterable[Path]) -> Requirements:
+def requirements_of(
+    listed: Iterable[Path], setup: Setup, code: Iterable[Path], assumed: str = "", adapters: Collection[str] = ()
+) -> Requirements:
+    """`assumed` is the version of Airflow if the project states none, and `adapters` are those of its dbt profiles."""
     seen: set[Path] = set()
     lines = [line for path in (*listed, *setup.requirement_files) for line in _lines(path, seen)] + setup.requirements
     airflows = [found for line in lines if (found := _AIRFLOW.fullmatch(line))]
     versions = [found[1] for each in airflows if (found := re.match(r"(?:==|~=) *(\d[\d.]*\d)", each[2] or ""))]
     versions += [found[1] for line in lines if (found := _CONSTRAINTS.fullmatch(line))]
-    version = next(filter(None, (*versions, setup.version)), AIRFLOW_VERSION)
+    version = next(filter(None, (*versions, setup.version, assumed)), AIRFLOW_VERSION)
     version = "" if version == AIRFLOW_VERSION else version
     lines = [x for x in lines if not _AIRFLOW.fullmatch(x) and not (version and _CONSTRAINTS.fullmatch(x))]
     lines = [re.sub(r"(?i)^psycopg2(?![\w-])", "psycopg2-binary", line) for line in lines]  # it needs no compiler
     bound = [x for x in lines if version and _PINNED.fullmatch(x) and _OF_AIRFLOW.fullmatch(_name(x))]
     lines = [unpinned([line])[0] if line in bound else line for line in lines]
-    stated = set(map(_name, lines))
-    if "numpy" not in stated and any(re.match(r"pandas *== *(1\.|2\.[01]\b)", line) for line in lines):
-        lines, stated = [*lines, "numpy<2"], stated | {"numpy"}  # those releases do not state this limit
+    text = "\n".join(text_of(path) for path in code if path.suffix in (".py", ".sh"))
+    has_dbt = any(_name(line).startswith("dbt-") and _name(line) != "dbt-core" for line in lines)
+    added = _bundled(text) | set(adapters if not has_dbt and re.search(r"(?i)dbt", text) else ())
+    lines += sorted(added - set(map(_name, lines)))
+    lines, python, differences = _as_released(lines, version, setup.python)
     extras = next((each[1] for each in airflows if each[1]), "")
-    added = sorted(_bundled(code) - stated)
-    if any(re.match(r"numpy *(== *1\.|< *2\b)", line) for line in lines):  # its later releases fail on import then
-        added = [f"{each}<18" if each == "pyarrow" else each for each in added]
-    every = (f"apache-airflow{extras}=={AIRFLOW_VERSION}", *lines, *added)
-    if version[:1] in ("1", "2"):  # its images had pandas 2 or older; pandas 3 silently ignores chained assignments
-        every = tuple("pandas<3" if each == "pandas" else each for each in every)
-    return Requirements(tuple(dict.fromkeys(every)), version, tuple(map(_name, bound)))
+    every = tuple(dict.fromkeys((f"apache-airflow{extras}=={AIRFLOW_VERSION}", *lines)))
+    is_assumed = bool(assumed) and not any((*versions, setup.version))
+    return Requirements(every, version, tuple(map(_name, bound)), f"3.{python}", differences, is_assumed)
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d{1,9}", version)))
+
+
+def _as_released(lines: list[str], version: str, named_python: int) -> tuple[list[str], int, tuple[str, ...]]:
+    """Returns the lines with the versions of the release, a Python that has wheels of them, and what differs."""
+    minor = (*_numbers(version), 99)[:2]
+    release = next((each for first, each in reversed(_RELEASES.items()) if version and first <= minor < _UNTIL), None)
+    pins = {_name(x): found[1] for x in lines if (found := re.fullmatch(r"[\w.-]+ *== *([\d.]+)", x))}
+    names = set(map(_name, lines))
+    # A project that chooses one of the two has chosen a pair that the release does not have.
+    if release and not any(_name(x) in _OLDEST and _PINNED.fullmatch(x) for x in lines):
+        pins |= {"pandas": release.pandas} if "pandas" in names else {}
+        pins |= {"numpy": release.numpy} if names & set(_OLDEST) else {}
+    elif "numpy" not in pins and _numbers(pins.get("pandas", "9")) < (2, 2, 2):
+        lines = [*(x for x in lines if x != "numpy"), "numpy<2"]  # those releases do not state this limit
+    differences = []
+    for name in (each for each in _OLDEST if _numbers(pins.get(each, "9")) < _FIRST_WHEELS[11][each]):
+        differences.append(f"{name} {_OLDEST[name]} instead of {pins[name]}")
+        pins[name] = _OLDEST[name]
+    lines = [x for x in lines if _name(x) not in pins.keys() & _OLDEST] + [
+        f"{x}=={pins[x]}" for x in _OLDEST if x in pins
+    ]
+    limits = {"pandas": "<3"} if version[:1] in ("1", "2") else {}  # pandas 3 silently ignores chained assignments
+    limits |= {"sqlalchemy": "<2.1"} if release else {}  # which has another default driver for PostgreSQL
+    if any(re.match(r"numpy *(== *1\.|< *2\b)", line) for line in lines):
+        limits["pyarrow"] = "<18"  # its later releases fail on import then
+    lines = [line + limits.get(line, "") for line in lines if line != "sqlalchemy" or release]
+    python = max(11, min(named_python or (release.python if release else sys.version_info[1]), PYTHON_MAX[1]))
+    while python > 11 and any(_numbers(pins.get(x, "99")) < first for x, first in _FIRST_WHEELS[python].items()):
+        python -= 1
+    if named_python not in (0, python):
+        differences.append(f"Python 3.{python} instead of 3.{named_python}")
+    if "sqlalchemy" in names and version[:1] in ("1", "2"):
+        differences.append("SQLAlchemy 2 with the autocommit of version 1")
+    return lines, python, tuple(differences)
 
 
 def installed(app: App, image: DagImage, install: Callable[[DagImage], _T]) -> _T:
     """Pins from the time of another Airflow often have no wheel for today's Python, or conflict with this Airflow."""
-    try:
-        return install(image)
-    except FailedPrecondition as error:
-        loose = unpinned(image.requirements)
-        if not image.may_unpin or loose == image.requirements or error.reason not in _NOT_INSTALLED:
-            raise
-        names = ", ".join(_name(line) for line in image.requirements if line not in loose)
-        app.note(
-            f"warning: {error.message}\nwarning: trying the newest versions of {names}; pin others in requirements.txt"
-        )
-    return install(replace(image, requirements=loose))
+    while True:
+        try:
+            return install(image)
+        except FailedPrecondition as error:
+            loose = _loosened(image.requirements, error.message)
+            if not image.may_unpin or loose == image.requirements or error.reason not in _NOT_INSTALLED:
+                raise
+            dropped = ", ".join(line for line in image.requirements if line not in loose)
+            app.note(f"warning: {error.message}\nwarning: trying other versions than {dropped}, which may change data")
+        image = replace(image, requirements=loose)
+
+
+def _loosened(lines: Sequence[str], failure: str) -> tuple[str, ...]:
+    """Drops the pins that the failure names, or else all. pandas stays below 3, and is the last to go."""
+    loose = [
+        "pandas<3" if re.match(r"pandas *(<|[=~]= *[12]\.)", line) else each
+        for line, each in zip(lines, unpinned(lines), strict=True)
+    ]
+    pinned = {_name(line) for line, each in zip(lines, loose, strict=True) if line != each}
+    named = pinned & set(re.findall(r"[\w-]+", failure.lower().replace("_", "-")))
+    dropped = named - {"pandas"} or named or pinned
+    return tuple(each if _name(line) in dropped else line for line, each in zip(lines, loose, strict=True))
 
 
 def unpinned(lines: Sequence[str]) -> tuple[str, ...]:
@@ -91,8 +177,7 @@ def _name(line: str) -> str:
     return re.split(r"[^\w-]", line)[0].lower().replace("_", "-")
 
 
-def _bundled(files: Iterable[Path]) -> set[str]:
-    text = "\n".join(text_of(path) for path in files if path.suffix == ".py")
+def _bundled(text: str) -> set[str]:
     modules = "\n".join(re.findall(r"^[ \t]*(?:from|import) +([\w.]+)", text, re.M))
     used = [name for name in _PROVIDERS if re.search(rf"^airflow\.(providers\.{name}\b|\w+\.{name}_)", modules, re.M)]
     if "airflow.providers.common.sql" in modules:  # the connection's type chooses the provider
@@ -100,6 +185,8 @@ def _bundled(files: Iterable[Path]) -> set[str]:
     found = {f"apache-airflow-providers-{name.replace('.', '-')}" for name in used}
     found |= {"pandas"} if re.search(r"\.get_(pandas_)?df\(", text) else set()
     found |= {package for name, package in _MODULES.items() if re.search(rf"^{name}\b", modules, re.M)}
+    found |= {"sqlalchemy"} if "get_sqlalchemy_engine" in text else set()
+    found |= {"psycopg2-binary"} if "sqlalchemy" in found and "postgresql" in text else set()
     return found | ({"pyarrow"} if "pandas" in found else set())  # Airflow stores a DataFrame in an XCom as Parquet
 
 

@@ -27,12 +27,18 @@ APP: Final = "/app"  # the runtime is there, so a project at this path gets a li
 _COMPOSE: Final = re.compile(r"(docker-)?compose([.-].*)?\.ya?ml")
 _ASTRONOMER: Final = re.compile(r"astro-runtime|astrocrpublic|astronomer")
 _IMAGE: Final = re.compile(r"(?:apache/|bitnami\w*/|puckel/docker-)airflow[^:\s]*(?::(?:slim-)?(\d+\.\d+(?:\.\d+)?))?")
+_PYTHON: Final = re.compile(r"python[:-]?3\.(\d+)")  # in the name of an image
 _EXEC_FORM: Final = str.maketrans("[],", "   ")
 _PIP_VALUES: Final = ("-c", "--constraint", "-i", "--index-url", "--extra-index-url", "-f", "--timeout", "--python")
-_HARMLESS: Final = re.compile(r"(sudo )?(apt|apt-get|rm|chown|chmod|set|echo|true|groupadd|useradd|usermod)\b")
+_HARMLESS: Final = re.compile(
+    r"(sudo )?(apt|apt-get|rm|chown|chmod|set|echo|true|groupadd|useradd|usermod|deactivate|(source|\.) \S*/activate)\b"
+)
 # Those that change which DAGs, runs and results there are. The file has a value for each of some hundred others.
 _OF_CONFIG: Final = {
-    "core": ("default_timezone", "dag_ignore_file_syntax", "default_task_retries", "allowed_deserialization_classes"),
+    "core": (
+        *("default_timezone", "dag_ignore_file_syntax", "default_task_retries", "allowed_deserialization_classes"),
+        "enable_xcom_pickling",
+    ),
     "scheduler": ("catchup_by_default", "create_cron_data_intervals", "create_delta_data_intervals"),
 }
 
@@ -51,6 +57,7 @@ class Setup:
     base: Path  # the outermost directory with one of `files`
     files: list[Path] = field(default_factory=list)
     version: str = ""  # of Airflow
+    python: int = 0  # the minor version of the Python that its image names
     home: str = PROJECT
     mounts: dict[str, Path] = field(default_factory=dict)  # by the path in the container
     copies: dict[str, Path] = field(default_factory=dict)
@@ -64,6 +71,7 @@ class Setup:
     pools: dict[str, str] = field(default_factory=dict)
     requirements: list[str] = field(default_factory=list)
     requirement_files: list[Path] = field(default_factory=list)
+    virtual_environments: list[str] = field(default_factory=list)  # their paths in the container
     packages: list[str] = field(default_factory=list)  # of the system
     warnings: list[str] = field(default_factory=list)
 
@@ -220,6 +228,7 @@ def _volumes(service: Mapping[str, Any], path: Path, known: Mapping[str, str]) -
 def _service(setup: Setup, service: Mapping[str, Any], path: Path, known: Mapping[str, str]) -> None:
     if found := _IMAGE.search(_expanded(_scalar(service.get("image")), known)):
         setup.version = setup.version or found[1] or ""
+        setup.python = setup.python or _python(found.string)
     for target, source in _volumes(service, path, known):
         if source:
             setup.mounts[target] = source
@@ -277,9 +286,10 @@ def _dockerfile(setup: Setup, path: Path, context: Path, *, sure: bool = False) 
         elif word == "FROM" and _ASTRONOMER.search(rest):
             setup.home = directory = known["AIRFLOW_HOME"] = ASTRONOMER
             setup.copies[ASTRONOMER] = context
-            setup.version = "2" if re.search(r":\d+\.\d+\.\d+", rest) else "3"  # its own numbers, before 3.0-1
+            setup.version, setup.python = _of_astronomer(rest), _python(rest)
         elif word == "FROM":
             setup.version = (found[1] or "") if (found := _IMAGE.search(rest)) else ""
+            setup.python = _python(rest)
         elif word == "ENV":
             pairs = dict(x.partition("=")[::2] for x in words) if "=" in words[0] else {words[0]: " ".join(words[1:])}
             known |= pairs
@@ -296,6 +306,17 @@ def _dockerfile(setup: Setup, path: Path, context: Path, *, sure: bool = False) 
     return True
 
 
+def _python(image: str) -> int:
+    return int(found[1]) if (found := _PYTHON.search(image)) else 0
+
+
+def _of_astronomer(image: str) -> str:
+    """Returns its version of Airflow. Before 3.0-1 it had its own numbers, from 4 for Airflow 2.2 to 13 for 2.11."""
+    if found := re.search(r":(\d+)\.\d+\.\d+", image):
+        return f"2.{int(found[1]) - 2}" if 4 <= int(found[1]) <= 13 else "2"
+    return found[1] if (found := re.search(r":(3\.\d+)-", image)) else "3"
+
+
 def _copy(setup: Setup, words: list[str], context: Path, directory: str) -> None:
     for name in (each.strip("/") for each in words[:-1] if "://" not in each):
         target = posixpath.normpath(posixpath.join(directory, words[-1]))
@@ -309,8 +330,10 @@ def _copy(setup: Setup, words: list[str], context: Path, directory: str) -> None
 def _run(setup: Setup, command: str, context: Path, directory: str) -> bool:
     """Whether its effect is kept, or is none."""
     words = _words(command)
-    if found := re.search(r"(?<![/\w])pip3? install (.*)", command):
+    if found := re.search(r"(?<!\w)pip3? install (.*)", command):
         _pip(setup, _words(found[1]), context)
+    elif re.match(r"(python[\d.]* -m )?(venv|virtualenv) ", command):
+        setup.virtual_environments.append(posixpath.normpath(posixpath.join(directory, words[-1])))
     elif "install" in words and {"apt", "apt-get"} & set(words):
         setup.packages += [each for each in words[words.index("install") + 1 :] if each[:1].isalnum()]
     elif words[:1] == ["mkdir"]:

@@ -17,7 +17,7 @@ from cloudless.api import rpc
 from cloudless.api.v1 import workflow_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags import interpreter, jobs
-from cloudless.ctl.resources.dags.contents import MOUNTS
+from cloudless.ctl.resources.dags.project import MOUNTS
 from cloudless.errors import FailedPrecondition
 from cloudless.manifest.built_images import ARCH, PinnedImage
 

@@ -6,10 +6,12 @@ import os
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from cloudless.airflow_runtime import AIRFLOW_VERSION, PROJECT, SETTINGS
+from cloudless.airflow_runtime import AIRFLOW_VERSION, PROJECT, SETTINGS, changes
 from cloudless.ctl.resources.dags import stated_settings
-from cloudless.ctl.resources.dags.contents import DAGS, MOUNTS
+from cloudless.ctl.resources.dags.earlier import ALL_FILES
 from cloudless.ctl.resources.dags.files import Bundle
+from cloudless.ctl.resources.dags.project import DAGS, MOUNTS
+from cloudless.ctl.resources.dags.text import text_of
 
 _NAMED_MAX = 6
 _INTERVALS = "AIRFLOW__SCHEDULER__CREATE_CRON_DATA_INTERVALS"
@@ -24,9 +26,20 @@ def notes(bundle: Bundle, stored: Mapping[str, Collection[str]]) -> Iterator[str
     """`stored` has the keys that the fabric has, by the name of their secret or config map."""
     yield from _contents(bundle)
     setup, packages = bundle.setup, bundle.packages
+    if packages.is_assumed:
+        what = "the project names no version of Airflow, and its code is that of Airflow 2"
+        yield f"note: {what}; `apache-airflow==VERSION` in requirements.txt states another"
     if packages.version:
         loosened = f", and other versions of {listed(packages.unpinned)}" if packages.unpinned else ""
         yield f"note: the project is for Airflow {packages.version}, and gets {AIRFLOW_VERSION}{loosened}"
+    if packages.differences:
+        yield f"warning: tasks get {', '.join(packages.differences)}"
+    for setting, remedy in changes.SETTINGS.items():
+        name = f"AIRFLOW__{setting.replace('.', '__')}".upper()
+        if remedy and setup.value(name).lower() not in ("", "false"):
+            stated = setup.environment[name]
+            line = text_of(stated.file).lower().partition(setting.partition(".")[2])[0].count("\n") + 1
+            yield f"warning: {os.path.relpath(stated.file)}:{line}: Airflow 3 has removed {name}; {remedy}"
     if packages.version[:1] in ("1", "2") and _INTERVALS not in (*setup.environment, *stored.get(SETTINGS, ())):
         yield "note: as in that version, schedules have data intervals: a run's `ds` is the start of its interval"
     if setup.services:
@@ -38,7 +51,7 @@ def notes(bundle: Bundle, stored: Mapping[str, Collection[str]]) -> Iterator[str
     if setup.packages:
         remedy = "set CLOUDLESS_AIRFLOW_BASE to an image that has them"
         yield f"warning: system packages are not installed: {listed(setup.packages)}; if tasks need them, {remedy}"
-    wanted = stated_settings.for_secrets(setup)
+    wanted = bundle.confidential()
     if missing := {
         key: x for name, keys in wanted.items() for key, x in keys.items() if key not in stored.get(name, ())
     }:
@@ -56,6 +69,9 @@ def _contents(bundle: Bundle) -> Iterator[str]:
     tops += [link for link, name in found.links.items() if name.startswith(f"{MOUNTS}/")]
     if tops != [f"{DAGS}/"] or found.left_out:
         yield f"note: the image has {listed(tops, 3 * _NAMED_MAX)} at {PROJECT}"
+    if found.further:
+        what = f"the project was applied before, and its image does not get {listed(found.further, 5 * _NAMED_MAX)}"
+        yield f"note: {what}. Apply it once with {ALL_FILES}=1 to add them, for all namespaces to read"
     if found.ignored_dags:
         what = f"DAG files are in the image although git or Docker ignores them: {listed(found.ignored_dags)}"
         yield f"warning: {what}; list them in .airflowignore too"
@@ -63,5 +79,5 @@ def _contents(bundle: Bundle) -> Iterator[str]:
     for path, reason in found.left_out.items():
         reasons.setdefault(reason, []).append(os.path.relpath(path, bundle.setup.base) + "/" * os.path.isdir(path))
     if reasons:
-        parts = "; ".join(f"{listed(names)} ({reason})" for reason, names in sorted(reasons.items()))
+        parts = "; ".join(f"{listed(names, 3 * _NAMED_MAX)} ({reason})" for reason, names in sorted(reasons.items()))
         yield f"note: left out: {parts}. `!PATH` in .dockerignore adds a file, for all namespaces to read"

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import tempfile
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
 TEXT_BYTES_MAX: Final = 4 * 2**20
+_CODE: Final = (".py", ".sql", ".sh", ".bash", ".j2", ".jinja", ".html")
 _SYSTEM: Final = ("/etc", "/home", "/mnt", "/opt", "/srv", "/tmp", "/usr", "/var", "/var/tmp")  # noqa: S108
 
 
@@ -18,6 +21,24 @@ def text_of(path: Path) -> str:
         data = file.read(TEXT_BYTES_MAX)
     text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
     return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
+def texts_of(files: Mapping[str, Path]) -> dict[str, str]:
+    """Returns the text of each file that is code or a template."""
+    return {name: text_of(path) for name, path in files.items() if path.suffix in _CODE}
+
+
+def mentioned(texts: Mapping[str, str], first: Iterable[str]) -> list[str]:
+    """Returns the names in `first`, and those of the texts that they mention, directly or not."""
+    stems = {name: Path(name.removesuffix("/__init__.py")).stem for name in texts}
+    found = [name for name in first if name in texts]
+    for name in found:
+        words = set(re.findall(r"[\w-]+", texts[name]))
+        new = [each for each, stem in stems.items() if stem in words and each not in found]
+        found += new
+        for each in new:
+            del stems[each]
+    return found
 
 
 def is_shared(directory: Path) -> bool:

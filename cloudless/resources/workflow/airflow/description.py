@@ -121,6 +121,7 @@ class Dag(Struct, frozen=True):
     catchup: bool = False
     is_old: bool = False  # it is written for Airflow 2
     old_catchup: bool = False  # and leaves catchup to the default
+    implicit_schedule: bool = False  # and states no schedule, which meant one day
     paused: bool = False
     max_failed_runs: int = 0
     run_types: tuple[str, ...] = ()  # that are allowed; empty: all
@@ -142,9 +143,18 @@ class ImportFailure(Struct, frozen=True):
     missing_module: str = ""
 
 
+class Notice(Struct, frozen=True):
+    """A use of something that Airflow 3 has changed."""
+
+    at: Place
+    message: str
+    remedy: str
+
+
 class Description(Struct, frozen=True):
     dags: tuple[Dag, ...] = ()
     errors: tuple[ImportFailure, ...] = ()
+    notices: tuple[Notice, ...] = ()
 
 
 class Findings:

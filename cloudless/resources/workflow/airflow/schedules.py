@@ -23,6 +23,9 @@ def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, Any]:
     if dag.timetable.kind not in _UNTIMED and (schedule := _schedule(dag, findings)):
         spec["schedule"] = schedule
         spec |= {"retention": _LONG_RETENTION} if _is_rare(dag.timetable) else {}
+    if dag.implicit_schedule:
+        what = "no schedule is set: Airflow 2 would run it daily, and here it runs only when it is triggered"
+        findings.warn(dag, what, "set schedule=timedelta(days=1), or schedule=None to keep it so")
     if any(each.watched for each in dag.triggers()):
         findings.refuse(dag, "asset watchers need Airflow's triggerer", "use a sensor that has the asset as its outlet")
     if custom := dag.timetable.custom_mapper:

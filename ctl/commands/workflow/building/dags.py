@@ -7,7 +7,6 @@ import json
 import os
 import platform
 import subprocess
-import sys
 import tarfile
 import tempfile
 from collections.abc import Iterable, Mapping
@@ -24,7 +23,7 @@ from cloudless.ctl.commands.image import builder as builders
 from cloudless.ctl.commands.image import compose_builds, source, transfer
 from cloudless.ctl.commands.workflow.building import archive, in_job, layer
 from cloudless.ctl.commands.workflow.building.base import BaseImage, python_of, read_base
-from cloudless.ctl.resources.dags import interpreter, jobs, stored_project
+from cloudless.ctl.resources.dags import earlier, interpreter, jobs, stored_project
 from cloudless.ctl.resources.dags.requirements import installed
 from cloudless.ctl.resources.dags.stored_project import PINNED, TAG
 from cloudless.ctl.resources.node.resource import exact_node
@@ -103,6 +102,7 @@ def _using(
     annotations = dict(document.metadata.annotations)
     for image in (each for each in images if document.metadata.name in each.workflows):
         annotations[imports.ANNOTATION] = image.imported
+        annotations |= {earlier.ANNOTATION: image.terms} if image.terms else {}
         if found := pinned.get(image.reference):
             annotations |= {TAG: image.reference, PINNED: f"{found.reference} {found.architecture}"}
     return dataclasses.replace(document, spec=spec, metadata=replace(document.metadata, annotations=annotations))
@@ -205,15 +205,15 @@ def _on_archive(image: DagImage, work: Path) -> str:
         plain.seek(0)
         base = read_base(plain, image.base, "")
         python, layers = python_of(base), [work / "layer"]
-        is_own_version = python.version == "{}.{}".format(*sys.version_info)
+        compiler = interpreter.find_python(python.version)
         if image.requirements != (f"apache-airflow=={AIRFLOW_VERSION}",) or not _has_airflow(base):
             layer.install(work / "context/requirements.txt", work / "packages", python, base.architecture)
-            if is_own_version:
-                _compile(work / "packages", layer.PACKAGES)
+            if compiler:
+                _compile(compiler, work / "packages", layer.PACKAGES)
             layers.insert(0, work / "packages.tar")  # a layer of their own, which the project's versions share
             layer.write_packages_layer(layers[0], work / "packages")
-        if is_own_version:
-            _compile(work / "staged" / interpreter.RUNTIME, f"/{interpreter.RUNTIME}")
+        if compiler:
+            _compile(compiler, work / "staged" / interpreter.RUNTIME, f"/{interpreter.RUNTIME}")
         layer.write_project_layer(work / "layer", work / "staged", image.links)
         archive.write_archive(work / "image", base, layers, image.reference)
         return base.architecture
@@ -227,7 +227,7 @@ def _has_airflow(base: BaseImage) -> bool:
     return False
 
 
-def _compile(directory: Path, inside: str) -> None:
+def _compile(python: str, directory: Path, inside: str) -> None:
     """Without bytecode, each task would compile Airflow again. A layer has no times to check it against."""
     options = ["-qq", "-j0", "--invalidation-mode=unchecked-hash", "-d", inside]
-    subprocess.run([sys.executable, "-I", "-m", "compileall", *options, str(directory)], check=False)
+    subprocess.run([python, "-I", "-m", "compileall", *options, str(directory)], check=False)

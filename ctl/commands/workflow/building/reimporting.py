@@ -12,7 +12,7 @@ from cloudless.airflow_runtime.environment import MANIFEST_VERSION
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.workflow.building import dags, workspace
 from cloudless.ctl.resources import manifests
-from cloudless.ctl.resources.dags import reading, removed, stored_project, stored_settings
+from cloudless.ctl.resources.dags import earlier, reading, removed, stored_project, stored_settings
 from cloudless.ctl.resources.dags.importing import Importer
 from cloudless.deploy import NOTHING
 from cloudless.deploy.sequence import Deployment, Options
@@ -63,6 +63,7 @@ def _read(app: App, workflow: Any, stored: dict[str, Any]) -> Parsed:
             is_complete=not record.files,
             pinned=(pinned.reference, pinned.architecture),
             imported=imports.encoded(settings, found.reads, record.files),
+            terms=annotations.get(earlier.ANNOTATION, ""),
         )
         parsed = reading.compiled(parse([], namespace=app.namespace), image, found.description, files, app.namespace)
     manifests.refuse_problems(app, parsed.problems, NOTHING)

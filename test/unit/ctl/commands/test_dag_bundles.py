@@ -2,11 +2,17 @@
 
 import json
 import subprocess
+from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
+import yaml
 
 from cloudless.ctl.resources.dags import interpreter, stated_settings, summary
-from cloudless.ctl.resources.dags.files import divide
+from cloudless.ctl.resources.dags.files import Terms, divide
+from cloudless.ctl.resources.dags.requirements import installed
+from cloudless.errors import FailedPrecondition
+from cloudless.manifest.local_work import DagImage
 from cloudless.resources.workflow.airflow import execution
 
 DAG = "from airflow import DAG\n"
@@ -21,7 +27,7 @@ def write(root, files):
 def test_a_dags_directory_brings_its_neighbours_but_no_hidden_file(tmp_path):
     kept = {"dags/a.py": DAG, "dags/old/b.py": DAG, "dags/team/c.py": DAG, "dags/t.yaml": "a: 1", "include/q.sql": ""}
     kept["dags/volume.yaml"] = "apiVersion: cloudless.dev/v1"
-    write(tmp_path, kept | {"dags/.airflowignore": "old/ # retired", "dags/.env": "", "notes.txt": ""})
+    write(tmp_path, kept | {"dags/.airflowignore": "old/ # retired", "dags/.env": ""})
     (tmp_path / "dags/team/loop").symlink_to(tmp_path / "dags")
     (bundle,), others = divide([str(tmp_path / "dags")], recursive=False)
     assert list(map(bundle.name_of, bundle.dag_files)) == ["dags/a.py", "dags/team/c.py"]
@@ -70,8 +76,9 @@ def test_requirements_get_the_supported_airflow(tmp_path):
     assert bundle.requirements() == [
         "apache-airflow[http]==3.3.2",
         "apache-airflow-providers-ftp",
-        "pandas<3",
-        "pyarrow",
+        "pyarrow<18",
+        "pandas==2.0.3",
+        "numpy==1.24.4",
     ]
 
 
@@ -112,7 +119,7 @@ def test_a_compose_file_says_what_belongs_to_the_project(tmp_path, argument):
     files = dict.fromkeys(("shared/x.py", "seeds/a.csv", "sql/q.sql", "logs/a.log", "data/base/1", "shop/app.js"), "")
     files |= {"dags/a.py": DAG, "docker-compose.yaml": COMPOSE, ".env": "BUCKET=heron-5678"}
     bundle = project(tmp_path, files, argument)
-    assert set(bundle.code()) == {"dags/a.py", "lib/x.py", "mounts/srv/seeds/a.csv", "sql/q.sql"}
+    assert set(bundle.code()) == {"dags/a.py", "lib/x.py", "mounts/srv/seeds/a.csv", "sql/q.sql", "shop/app.js"}
     assert "out" in bundle.contents.directories
     assert bundle.contents.links["/srv/seeds"] == "mounts/srv/seeds"
     assert bundle.requirements() == ["apache-airflow==3.3.2", "humanize", "apache-airflow-providers-http"]
@@ -154,13 +161,81 @@ def test_a_dockerfile_brings_its_copies_and_packages(tmp_path):
     assert bundle.requirements()[1:] == ["psycopg2-binary==2.9", "rich", "tqdm==4.1"]
 
 
-def test_of_a_larger_repository_only_what_the_code_names_is_taken(tmp_path):
-    code = DAG + "from common import x\nopen('/opt/airflow/seeds/a.csv')\nrow['billing']\nget('http://h/billing/1')"
-    kept = {"airflow/dags/a.py": code, "airflow/seeds/a.csv": "", "common/x.py": "import more", "more.py": ""}
-    bundle = project(
-        tmp_path, kept | dict.fromkeys((".git/HEAD", "airflow/billing/x", "src/web.js", "data/hr.csv"), "")
+REPOSITORY = dict.fromkeys((".git/HEAD", "airflow/seeds/a.csv", "common/x.py", "dbt/models/a.sql"), "")
+
+
+@pytest.mark.parametrize("argument", [".", "airflow", "airflow/dags/a.py"])
+def test_a_project_in_a_subdirectory_is_its_whole_repository(tmp_path, argument):
+    bundle = project(tmp_path, REPOSITORY | {"airflow/dags/a.py": DAG}, argument)
+    assert set(bundle.code()) == {"dags/a.py", "seeds/a.csv", "common/x.py", "dbt/models/a.sql"}
+    assert bundle.contents.links["/opt/dbt"] == "dbt"
+
+
+@pytest.mark.parametrize("beside", [{"billing/dags/b.py": DAG, ".git/HEAD": ""}, {"taxes/2025.csv": ""}])
+def test_a_project_beside_others_or_without_a_repository_is_only_its_directory(tmp_path, beside):
+    bundle = project(tmp_path, beside | {"airflow/dags/a.py": DAG, "airflow/seeds/a.csv": ""}, "airflow")
+    assert set(bundle.code()) == {"dags/a.py", "seeds/a.csv"}
+
+
+def git(root, *commands):
+    for command in commands:
+        options = ["-c", "user.name=t", "-c", "user.email=t@example.org", "-c", "protocol.file.allow=always"]
+        subprocess.run(["git", *options, "-C", root, *command.split()], check=True, capture_output=True)
+
+
+def test_new_files_and_submodules_come_along_but_no_other_repository_or_excluded_file(tmp_path):
+    write(tmp_path, {"lib/x.py": "", "p/clone/y.py": "", "p/mine.txt": "", "p/new.sql": "", "p/target/run/a.sql": ""})
+    git(tmp_path / "lib", "init", "add .", "commit -m first")
+    git(tmp_path / "p/clone", "init")
+    git(tmp_path / "p", "init", f"submodule add {tmp_path}/lib")
+    bundle = project(tmp_path / "p", {"dags/a.py": DAG, ".git/info/exclude": "mine.txt", ".gitignore": "target/"})
+    assert set(bundle.code()) == {"dags/a.py", "lib/x.py", "new.sql"}
+    assert "target/ (.gitignore); clone/ (another repository)" in "".join(summary.notes(bundle, {}))
+
+
+@pytest.mark.parametrize(
+    ("text", "is_secret"),
+    [
+        ("db:\n  password: heron-12", True),
+        ('{"host": "db", "aws_secret_access_key": "heron"}', True),
+        ("[db]\r\nurl = postgres://ann:heron@db/shop", True),
+        ("password: '{{ env_var(\"A\") }}'\ntoken: ${T}\nsecret:\n  name: a\nmax_tokens: 5\nbypass: 1", False),
+        ("password: postgres\nurl: postgres://airflow:airflow@db", False),
+    ],
+)
+def test_settings_with_a_password_stay_out_and_are_named(tmp_path, text, is_secret):
+    bundle = project(tmp_path, {"dags/a.py": DAG, "deploy/db.yaml": text})
+    assert ("deploy/db.yaml" not in bundle.code()) == is_secret
+    assert ("deploy/db.yaml (may hold credentials)" in "".join(summary.notes(bundle, {}))) == is_secret
+
+
+def test_a_dbt_project_gets_its_adapter_and_its_password_becomes_a_secret(tmp_path):
+    profiles = "shop:\n  outputs:\n    dev: {type: postgres, password: heron-12, port: 5432}"
+    bundle = project(tmp_path, {"dags/a.py": DAG + "'dbt build'", "profiles.yml": profiles, "models/a.sql": ""})
+    variable = "DBT_ENV_SECRET_SHOP_OUTPUTS_DEV_PASSWORD"
+    assert bundle.requirements()[1:] == ["dbt-postgres"]
+    assert bundle.confidential()["airflow"][variable].value == "heron-12"
+    stored = yaml.safe_load(bundle.profiles.texts["profiles.yml"])["shop"]["outputs"]["dev"]
+    assert stored == {"type": "postgres", "password": f"{{{{ env_var('{variable}') }}}}", "port": 5432}
+    assert f"tasks do not get {variable} of profiles.yml" in "".join(summary.notes(bundle, {}))
+
+
+def test_a_virtual_environment_of_the_dockerfile_leads_to_the_images_packages(tmp_path):
+    text = "FROM quay.io/astronomer/astro-runtime:11.3.0\n"
+    text += "RUN python -m venv dbt_venv && source dbt_venv/bin/activate && pip install dbt-duckdb && deactivate"
+    bundle = project(tmp_path, {"dags/a.py": DAG, "Dockerfile": text})
+    assert (bundle.packages.version, bundle.requirements()[1:], bundle.setup.warnings) == ("2.9", ["dbt-duckdb"], [])
+    assert "exec dbt" in bundle.contents.texts["dbt_venv/bin/dbt"]
+
+
+def test_a_project_that_was_applied_before_keeps_its_files(tmp_path):
+    files = dict.fromkeys(("seeds/a.csv", "sql/new.sql", "hr/pay.csv", "web/a.js", "web/b.js"), "")
+    files |= {"dags/a.py": DAG, "requirements.txt": "apache-airflow", ".dockerignore": "!web/a.js"}
+    bundle = replace(project(tmp_path, files), earlier=Terms(kept=("dags", "seeds")))
+    assert set(bundle.code()) == {"dags/a.py", "seeds/a.csv", "sql/new.sql", "web/a.js"}
+    assert "not get hr/, requirements.txt. Apply it once with CLOUDLESS_AIRFLOW_ALL_FILES=1" in "".join(
+        summary.notes(bundle, {})
     )
-    assert set(bundle.code()) == {"dags/a.py", "seeds/a.csv", "common/x.py", "more.py"}
 
 
 def test_nothing_of_a_home_directory_comes_along(tmp_path, monkeypatch):
@@ -196,7 +271,7 @@ def test_airflowignore_has_the_syntax_of_the_projects_version_and_only_hides_dag
     files = dict.fromkeys(("dags/a_v1.py", "dags/old/b.py", "dags/team/old/c.py"), DAG)
     bundle = project(tmp_path, files | {"dags/.airflowignore": rules, "requirements.txt": f"apache-airflow=={version}"})
     assert list(map(bundle.name_of, bundle.dag_files)) == ["dags/team/old/c.py"]
-    assert set(bundle.code()) == set(files)
+    assert set(bundle.code()) == {*files, "requirements.txt"}
 
 
 def test_a_directory_with_manifests_is_no_project(tmp_path):
@@ -264,10 +339,58 @@ def test_requirements_that_an_entrypoint_installs_count(tmp_path, argument):
 
 def test_an_old_pandas_gets_a_numpy_and_a_pyarrow_of_its_time(tmp_path):
     bundle = project(tmp_path, {"dags/a.py": DAG + "import pandas", "requirements.txt": "pandas==1.5.3"})
-    assert bundle.requirements()[1:] == ["pandas==1.5.3", "numpy<2", "pyarrow<18"]
+    assert bundle.requirements()[1:] == ["pyarrow<18", "numpy<2", "pandas==1.5.3"]
+    assert bundle.packages.python == "3.11"
 
 
-@pytest.mark.parametrize(("stated", "wanted"), [("", "pandas<3"), ("pandas", "pandas<3"), ("pandas>=3", "pandas>=3")])
-def test_a_project_of_airflow_2_gets_the_pandas_of_its_images(tmp_path, stated, wanted):
-    files = {"dags/a.py": DAG + "import pandas", "requirements.txt": f"apache-airflow==2.9.3\n{stated}"}
-    assert project(tmp_path, files).requirements()[1:] == [wanted, "pyarrow"]
+@pytest.mark.parametrize(
+    ("image", "stated", "wanted", "python", "difference"),
+    [
+        ("2.9.3", "", "pandas==2.1.4 numpy==1.26.4", "3.12", ""),
+        ("2.9.3-python3.9", "pandas", "pandas==2.1.4 numpy==1.26.4", "3.11", "Python 3.11 instead of 3.9"),
+        ("2.9.3", "pandas>=3", "pandas>=3", "3.12", ""),
+        ("2.9.3", "numpy==2.2.0", "pandas<3 numpy==2.2.0", "3.12", ""),
+        ("2.1.0", "", "pandas==1.5.3 numpy==1.24.4", "3.11", "pandas 1.5.3 instead of 1.3.3"),
+        ("2.5.1", "pandas==1.3.5", "numpy<2 pandas==1.5.3", "3.11", "pandas 1.5.3 instead of 1.3.5"),
+        ("3.2.0", "", "pandas==2.3.3 numpy==2.4.6", "3.13", ""),
+    ],
+)
+def test_packages_and_python_follow_the_release(tmp_path, image, stated, wanted, python, difference):
+    files = {
+        "dags/a.py": DAG + "import pandas",
+        "requirements.txt": stated,
+        "Dockerfile": f"FROM apache/airflow:{image}",
+    }
+    bundle = project(tmp_path, files)
+    assert [each for each in bundle.requirements()[1:] if "pyarrow" not in each] == wanted.split()
+    assert bundle.packages.python == python
+    warnings = "".join(each for each in summary.notes(bundle, {}) if each.startswith("warning"))
+    assert difference in warnings
+    assert bool(difference) == bool(warnings)
+
+
+def test_a_failed_installation_drops_only_the_pins_that_it_names():
+    def install(image):
+        if "lxml==4.1" in image.requirements:
+            raise FailedPrecondition("lxml==4.1 has no wheel", reason="BuildFailed")
+        return image.requirements
+
+    app, image = Mock(), DagImage("", {}, ("apache-airflow==3.3.2", "lxml==4.1", "pandas==2.1.4"), "", may_unpin=True)
+    assert installed(app, image, install) == ("apache-airflow==3.3.2", "lxml", "pandas==2.1.4")
+    assert "other versions than lxml==4.1," in app.note.call_args[0][0]
+
+
+@pytest.mark.parametrize(
+    ("code", "earlier", "version"),
+    [
+        ("DAG('a', schedule_interval=None)", None, "2"),
+        ("from airflow.operators.python import PythonOperator", None, "2"),
+        ("from airflow.operators.python import PythonOperator", Terms(kept=()), ""),
+        ("from airflow.sdk import task\nfrom airflow.operators.bash import BashOperator", None, ""),
+        ("from airflow.sdk import task", Terms(assumed="2"), "2"),
+    ],
+)
+def test_a_new_project_without_a_version_is_taken_for_that_of_its_code(tmp_path, code, earlier, version):
+    bundle = replace(project(tmp_path, {"dags/a.py": DAG + code}), earlier=earlier)
+    assert bundle.packages.version == version
+    assert ("names no version" in "".join(summary.notes(bundle, {}))) == bool(version)

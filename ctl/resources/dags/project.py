@@ -1,4 +1,4 @@
-"""Chooses the files of a project's image: dags/, what the project's files mount or copy, and what its code names."""
+"""Chooses the files of a project's image: all that git does not ignore, without credentials."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ import ast
 import os
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from cloudless.airflow_runtime import PROJECT
 from cloudless.airflow_runtime.environment import ASTRONOMER
-from cloudless.ctl.resources.dags.ignoring import Exclusions, entries, walk
+from cloudless.ctl.resources.dags.ignoring import CREDENTIALS, Exclusions, entries, has_password, walk
 from cloudless.ctl.resources.dags.setup import APP, Setup
 from cloudless.ctl.resources.dags.text import is_shared, repository_of, text_of
 from cloudless.errors import InvalidArgument
@@ -21,21 +22,18 @@ from cloudless.errors import InvalidArgument
 DAGS: Final = "dags"
 CODE_BYTES_MAX: Final = 256 * 2**20
 FILES_MAX: Final = 50_000
+_EMPTY_MAX: Final = 200  # directories of each level in an ignored one
 MOUNTS: Final = "mounts"  # in the project: what Compose mounts elsewhere, by that path
 _ALWAYS: Final = ("plugins", "include")
-_USUAL: Final = ("config", "data", "scripts", "sql", "src", "utils")
-_NAMING: Final = (".py", ".sh", ".bash", ".sql", ".yaml", ".yml", ".cfg", ".ini", ".toml")
+_USUAL: Final = ("config", "data", "scripts", "sql", "src", "utils")  # earlier releases took them without a mention
+_IN_OPT: Final = re.compile(r"airflow$|python|conda|packages|venv|bitnami|java|spark")  # base images have these
 _UNREMARKABLE: Final = re.compile(r"\.(git\w*|\w+ignore|keep|DS_Store|\w+_cache|ipynb_checkpoints|idea|vscode|astro)")
 # A link there would replace a part of the base image, or of the fabric's own mounts.
 _OF_SYSTEM: Final = re.compile(
     r"/(bin|sbin|lib\w*|etc|dev|proc|sys|run|tmp|root|boot|work|app-packages|var/(run|tmp)|usr/(s?bin|lib\w*|share)"
-    r"|usr/local/(s?bin|lib\w*)|app/(cloudless_airflow|project)|cloudless)(/.*)?|.*/\..*"
+    r"|usr/local/(s?bin|lib\w*)|app/(cloudless_airflow|project)|cloudless)(/.*)?|.*/\.(?!dbt\b).*"
     r"|/(app|opt|home(/[^/]+)?|usr(/local)?|var(/lib|/log)?)?"
 )
-_IMPORTED: Final = re.compile(r"(?m)(?:^[ \t]*(?:from|import)|python3? -m|import_module\(['\"]) *(\w+)")
-_IN_PATH: Final = re.compile(r"(?:(?:/airflow|HOME|[}.])/|['\" =]/?(?=[\w.-]+/|[\w-]+\.\w+['\" ]))([\w.-]+)")
-_QUOTED: Final = re.compile(r"['\"]/?([\w.-]+)/?['\"]")
-_ABOUT_PATHS: Final = re.compile(r"(?i)path|dir|folder|parent|home|root|['\"] */|/ *['\"]")
 
 
 @dataclass(slots=True)
@@ -45,8 +43,10 @@ class Contents:
     files: dict[str, Path] = field(default_factory=dict)
     directories: set[str] = field(default_factory=set)
     links: dict[str, str] = field(default_factory=dict)  # from a path of the image
+    texts: dict[str, str] = field(default_factory=dict)  # of files that are made for the image
     left_out: dict[Path, str] = field(default_factory=dict)  # with the reason
     ignored_dags: list[str] = field(default_factory=list)  # which are in the image nevertheless
+    further: list[str] = field(default_factory=list)  # which a project that was applied before does not get unasked
 
 
 def of_files(root: Path, dag_files: Sequence[Path]) -> Contents:
@@ -60,15 +60,15 @@ def of_files(root: Path, dag_files: Sequence[Path]) -> Contents:
     return _checked(found, root)
 
 
-def of_project(dags: Path, dag_files: Sequence[Path], setup: Setup) -> Contents:
-    """Raises InvalidArgument."""
+def of_project(dags: Path, dag_files: Sequence[Path], setup: Setup, kept: Collection[str] | None) -> Contents:
+    """`kept` limits the entries beside those that the project gives to Airflow. Raises InvalidArgument."""
     project = _Project(dags, setup)
     project.add(DAGS, dags, anywhere=True)
     for name in _ALWAYS if dags.name == DAGS else ():
         project.add(name, dags.parent / name, anywhere=True)
     project.add_stated()
     if (dags.name == DAGS or setup.files) and not is_shared(dags.parent) and setup.base != dags:
-        project.add_neighbours()
+        project.add_rest(kept)
     found = project.found
     for path in dag_files:  # as Airflow, which runs a generated file too
         if (name := f"{DAGS}/{path.relative_to(dags).as_posix()}") not in found.files:
@@ -87,12 +87,13 @@ def of_project(dags: Path, dag_files: Sequence[Path], setup: Setup) -> Contents:
 class _Project:
     def __init__(self, dags: Path, setup: Setup) -> None:
         self.found, self._dags, self._setup = Contents(), dags, setup
-        self._exclusions = Exclusions(setup.base, dags, setup.mounts.values())
         above = setup.base if is_shared(setup.base.parent) or setup.base.name != "airflow" else setup.base.parent
         self._limit = repository_of(setup.base) or above
+        self._exclusions = Exclusions(setup.base, dags, setup.mounts.values(), self._limit)
 
-    def add(self, name: str, path: Path, *, anywhere: bool = False) -> None:
-        """With `anywhere`, links may lead out of the repository."""
+    def add(self, name: str, path: Path, *, anywhere: bool = False, wary: bool = False) -> None:
+        """With `anywhere`, links may lead out of the repository. With `wary`, the project has not given the path to
+        Airflow, so more stays out."""
         if not os.path.exists(path):
             return
         real = path.resolve()
@@ -103,17 +104,29 @@ class _Project:
             reason = "not readable"
         else:
             reason = "" if path == self._dags else self._exclusions.reason(path)
+        if wary and not reason and path not in self._exclusions.asked:
+            reason = self._unasked(path)
         if path.is_dir() and not path.name.startswith("."):
             self.found.directories.add(name)  # tasks write into directories whose files are ignored
+        if reason == ".gitignore" and path.is_dir():
+            inner = (each for depth in ("[!.]*/", "[!.]*/[!.]*/") for each in islice(path.glob(depth), _EMPTY_MAX))
+            self.found.directories.update(f"{name}/{each.relative_to(path).as_posix()}" for each in inner)
         if reason:
             self.found.left_out |= {} if _UNREMARKABLE.fullmatch(path.name) else {path: reason}
         elif path.is_file():
             self.found.files[name] = path
         else:
             for each in entries(path):
-                self.add(f"{name}/{each.name}".lstrip("/"), each, anywhere=anywhere)
+                self.add(f"{name}/{each.name}".lstrip("/"), each, anywhere=anywhere, wary=wary)
         if len(self.found.files) + len(self.found.directories) + len(self.found.left_out) > 4 * FILES_MAX:
             raise _too_large(self._dags, f"more than {FILES_MAX} files", name.partition("/")[0])
+
+    def _unasked(self, path: Path) -> str:
+        if path in self._setup.files or has_password(path):  # a Dockerfile may set passwords
+            return CREDENTIALS
+        if path in self._setup.foreign and path.is_dir():
+            return "mounted by another service"
+        return "another repository" if self._exclusions.is_foreign(path) else ""
 
     def add_stated(self) -> None:
         setup = self._setup
@@ -132,6 +145,10 @@ class _Project:
             elif not source.suffix:
                 self.found.directories.add(name)  # as Docker does
         self.found.directories.update(filter(None, map(self._name, setup.directories)))
+        for name in filter(None, map(self._name, setup.virtual_environments)):  # the image has their packages
+            self.found.texts[f"{name}/bin/activate"] = "deactivate() { :; }\n"
+            for program, real in (("dbt", "dbt"), ("python", "python3"), ("python3", "python3")):
+                self.found.texts[f"{name}/bin/{program}"] = f'#!/usr/bin/env bash\nexec {real} "$@"\n'
 
     def _is_free(self, target: str) -> bool:
         return not _OF_SYSTEM.fullmatch(target)
@@ -146,40 +163,35 @@ class _Project:
             return self.found.links.setdefault(target, MOUNTS + target)
         return None
 
-    def add_neighbours(self) -> None:
-        """A repository may hold much else, so a directory needs a usual name in a marked project, or a mention."""
-        setup, root, found = self._setup, self._dags.parent, self.found
+    def add_rest(self, kept: Collection[str] | None) -> None:
+        """Adds the entries beside dags/, and those of the directories above it that belong to the project."""
+        setup, home, found = self._setup, self._dags.parent, self.found
+        outer = [setup.base] if setup.base in home.parents else []
+        is_repository = any((self._limit / name).exists() for name in (".git", ".gitignore"))
+        # A repository with several directories of DAG files has several projects.
+        is_whole = is_repository and list(self._limit.glob(f"[!.]*/{DAGS}")) == [self._dags]
+        if is_whole or (kept is not None and self._limit in home.parents[:2]):
+            outer.append(self._limit)
         taken = {name.partition("/")[0] for name in (*found.files, *found.directories)}
-        near = {each.name: each for each in entries(root) if each.name not in taken and each != self._dags}
-        above = [each for each in (setup.base, self._limit) if each in root.parents[:2]]
-        modules = {
-            x.name: x for each in above for x in entries(each) if x.name not in taken and x not in self._dags.parents
-        }
-        read: set[str] = set()
-        texts = [each.value for each in setup.environment.values()]
-        is_marked = setup.files or root.name == "airflow" or "airflow" in text_of(root / "requirements.txt")
-        usual = [name for name in _USUAL if is_marked and name in near and near[name] not in setup.foreign]
-        while True:
-            texts += [
-                text_of(path) for name, path in found.files.items() if name not in read and path.suffix in _NAMING
-            ]
-            read.update(found.files)
-            imported, named = _mentions(texts)
-            wanted = {name: near.pop(name) for name in sorted(near.keys() & (imported | named))}
-            wanted = {name: modules.pop(name) for name in sorted(modules.keys() & imported)} | wanted
-            if not wanted:
-                wanted = {name: near.pop(name) for name in usual if name in near and _is_small(near[name])}
-            if not wanted:
-                break
-            for name, path in wanted.items():
-                self.add(name, path)
-            texts = []
-        used = {*found.files.values(), *setup.mounts.values(), *setup.copies.values()}
-        for path in (each for each in near.values() if each.is_dir() and each.name[0] != "." and each not in used):
-            found.left_out.setdefault(path, "not named by the code")
-        for path in (each for each in sorted(self._exclusions.asked) if each.parent == root and each.name in near):
-            found.left_out.pop(path, None)
-            self.add(path.name, path)
+        placed = {*setup.mounts.values(), *setup.copies.values()} if kept is None else set()
+        is_marked = setup.files or home.name == "airflow" or "airflow" in text_of(home / "requirements.txt")
+        for path in (each for directory in dict.fromkeys((home, *outer)) for each in entries(directory)):
+            if path.name in taken or path in placed or self._dags.is_relative_to(path):
+                continue
+            is_asked = any(each.is_relative_to(path) for each in self._exclusions.asked)
+            is_usual = is_marked and path.parent == home and path.name in _USUAL and path not in setup.foreign
+            if kept is None or path.name in kept or path in self._exclusions.asked or (is_usual and _is_small(path)):
+                self.add(path.name, path, wary=kept is None)
+            elif is_asked:
+                for each in sorted(each for each in self._exclusions.asked if each.is_relative_to(path)):
+                    self.add(each.relative_to(path.parent).as_posix(), each)
+            elif not self._exclusions.reason(path):
+                found.further.append(path.name + "/" * path.is_dir())
+            taken.add(path.name)
+            # Code finds such an entry two levels above its own file.
+            is_added = path.name in found.directories or path.name in found.files
+            if is_added and path.parent == home.parent and not _IN_OPT.match(path.name):
+                found.links.setdefault(f"/opt/{path.name}", path.name)
 
 
 def _is_small(directory: Path) -> bool:
@@ -187,16 +199,6 @@ def _is_small(directory: Path) -> bool:
         return sum(each.stat().st_size for each in walk(directory)) < CODE_BYTES_MAX // 8
     except OSError:
         return False
-
-
-def _mentions(texts: Iterable[str]) -> tuple[set[str], set[str]]:
-    """The names of what is imported, and the first parts of what looks like a path."""
-    imported, named = set(), set()
-    for text in texts:
-        imported |= {name + suffix for name in _IMPORTED.findall(text) if name != "airflow" for suffix in ("", ".py")}
-        named.update(_IN_PATH.findall(text))
-        named.update(name for line in text.splitlines() if _ABOUT_PATHS.search(line) for name in _QUOTED.findall(line))
-    return imported, named
 
 
 def _checked(found: Contents, root: Path) -> Contents:

@@ -1,0 +1,71 @@
+"""Finds out how a project was applied before, so that its image gets no further files unasked."""
+
+from __future__ import annotations
+
+import re
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from cloudless.api import rpc
+from cloudless.api.v1 import airflow_pb2, workflow_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.resources.dags import stored_project
+from cloudless.ctl.resources.dags.files import Bundle, Terms
+from cloudless.ctl.resources.dags.text import text_of
+from cloudless.errors import FailedPrecondition
+
+ANNOTATION: Final = "cloudless.dev/dag-project"  # a `Terms`, as JSON
+ALL_FILES: Final = "CLOUDLESS_AIRFLOW_ALL_FILES"
+
+
+def terms_of(app: App, bundle: Bundle) -> Terms | None:
+    """Returns None for a project that the namespace does not have. Raises CloudlessError."""
+    workflows = _workflows(app, bundle)
+    if not workflows:
+        return None
+    recorded = [each for workflow in workflows if (each := _recorded(workflow))]
+    assumed = next((each.assumed for each in recorded), "")
+    if app.environment.get(ALL_FILES, "") not in ("", "0", "false") or any(each.kept is None for each in recorded):
+        return Terms(assumed=assumed)
+    kept = {name for each in recorded for name in each.kept or ()} if recorded else _in_images(app, workflows)
+    return Terms(kept=tuple(sorted(kept)), assumed=assumed)
+
+
+def _workflows(app: App, bundle: Bundle) -> list[Any]:
+    """The files have not been imported yet, so a DAG is recognised by its id in their text, or else by its file."""
+    texts = {bundle.name_of(path): text_of(path) for path in bundle.every_dag_file()}
+    quoted = {word for text in texts.values() for word in re.findall(r"""(?:['"]|def )([\w.-]+)(?=['"(])""", text)}
+    listed = rpc.ListDags(app.client, airflow_pb2.ListDagsRequest(namespace=app.namespace)).dags
+    named = [each for each in listed if each.file and each.dag_id in quoted]
+    in_files = [each for each in listed if each.file in texts]
+    found = [each for each in named if each in in_files] or in_files or named
+    requests = (workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=each.name) for each in found)
+    return [rpc.GetWorkflow(app.client, request).workflow for request in requests]
+
+
+def _recorded(workflow: Any) -> Terms | None:
+    try:
+        found = msgspec.json.decode(workflow.metadata.annotations.get(ANNOTATION, ""), type=Terms)
+    except msgspec.DecodeError:
+        return None
+    return found if found.version == 1 else None
+
+
+def _in_images(app: App, workflows: Sequence[Any]) -> set[str]:
+    """Earlier releases took a project's top-level entries whole, so their names describe what an image has."""
+    found: set[str] = set()
+    images = {image.reference: (image, each) for each in workflows if (image := stored_project.image_in(each))}
+    for image, workflow in images.values():
+        try:
+            stored_project.refuse_lost(workflow, image)
+        except FailedPrecondition as error:
+            app.note(f"warning: {error.message}; only the project's usual directories are taken")
+            continue
+        with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
+            stored_project.fetch(app, image, Path(work))
+            found.update(each.name for each in Path(work).iterdir())
+    return found
