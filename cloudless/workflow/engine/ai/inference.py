@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.ai import mock_ai
-from cloudless.workflow.engine.payloads import masking
+from cloudless.workflow.engine.payloads import redaction
 from cloudless.workflow.engine.values import json_values, schemas
 
 TRIES: Final = 3
@@ -54,7 +54,7 @@ def _for_history(text: str) -> dict[str, Any]:
     start = text[:_REJECTED_BYTES_MAX].encode(errors="replace").decode()
     while json_values.size(json_values.encode(start)) > _REJECTED_BYTES_MAX:
         start = start[: len(start) * 9 // 10]
-    return {masking.UNSTRUCTURED: start if len(start) == len(text) else f"{start}…"}
+    return {redaction.UNSTRUCTURED: start if len(start) == len(text) else f"{start}…"}
 
 
 class Conversation:

@@ -15,8 +15,6 @@ from cloudless.workflow.engine.payloads import redaction
 from cloudless.workflow.engine.values import json_values
 
 MASKED: Final = redaction.MASKED
-# The field for text that any mask hides whole, because it may have broken JSON or half of a masked value.
-UNSTRUCTURED: Final = "rejectedText"
 COPY_CHARS_MIN: Final = 4  # a shorter value would match unrelated text
 _COPIES_BYTES_MAX: Final = 128 * 2**10  # above it, all text is masked
 _PATTERN_BYTES_MAX: Final = 64 * 2**20
@@ -76,13 +74,13 @@ class Mask:
     def json(self, text: str) -> str:
         return json_values.encode(self.value(json_values.decode(text))) if self and text else text
 
+    def _hides(self, field: str) -> bool:
+        return field.casefold() in self._names or (field == redaction.UNSTRUCTURED and bool(self))
+
     def value(self, value: Any) -> Any:
         allowance.spend(1)
         if isinstance(value, dict):
-            return {
-                self.text(name): MASKED if name.casefold() in self._names or name == UNSTRUCTURED else self.value(each)
-                for name, each in value.items()
-            }
+            return {self.text(name): MASKED if self._hides(name) else self.value(each) for name, each in value.items()}
         if isinstance(value, list):
             return [self.value(each) for each in value]
         if isinstance(value, str):

@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 MASKED: Final = "***"
+# The field for text that any mask hides whole, because it may have broken JSON or half of a masked value.
+UNSTRUCTURED: Final = "rejectedText"
 _LINE_BYTES_MAX: Final = 256 * 2**10
 
 _EMAIL: Final = re.compile(r"(?<![\w.%+-])[\w.%+-]++(?:'[\w.%+-]++)?@(?:[\w-]++\.)+[^\W\d_]{2,}")
