@@ -157,8 +157,19 @@ def test_a_change_that_is_not_honoured_is_reported_with_its_file_and_line(tmp_pa
     assert set(map(int, re.findall(r"warning: dags/a.py:(\d+)", done.stderr))) == lines, done.stderr
 
 
-def under_airflow_2(airflow_2, home, dag_id):
-    airflow_2("-m", "airflow", "dags", "test", dag_id, DATE)
+# As `airflow dags test`, but its runs are marked as triggered, like those of the REST API.
+RUN_ALL = """
+import functools, sys, pendulum
+from airflow.models import DAG, DagBag
+from airflow.utils import db
+db.initdb()
+DAG.create_dagrun = functools.partialmethod(DAG.create_dagrun, external_trigger=True)
+for dag in DagBag().dags.values():
+    dag.test(pendulum.parse(sys.argv[1]))
+"""
+
+
+def under_airflow_2(home, dag_id):
     with closing(sqlite3.connect(home / "airflow.db")) as database:
 
         def rows(columns, table):
@@ -180,11 +191,11 @@ def test_tasks_see_the_same_as_under_airflow_2(airflow_2, airflow_fabric, tmp_pa
     dags = ("meanings_of_2", "implicit_of_2")
     for dag_id in dags:
         api.post(f"/dags/{dag_id}/dagRuns", json={"dag_run_id": "same", "logical_date": DATE}).raise_for_status()
-    airflow_2("-m", "airflow", "db", "migrate")
-    airflow_2("-m", "airflow", "connections", "create-default-connections")
+    airflow_2("-c", RUN_ALL, DATE)
     for dag_id in dags:
-        expected = under_airflow_2(airflow_2, tmp_path / "airflow-2", dag_id)
+        expected = under_airflow_2(tmp_path / "airflow-2", dag_id)
         assert expected["state"] == "success", expected
         path = f"/dags/{dag_id}/dagRuns/same"
         fabric.wait_for(lambda path=path: api.get(path).json()["state"] in ENDED, what="the run to end", timeout_s=400)
-        assert result(api, dag_id, "same") == expected
+        found = result(api, dag_id, "same")
+        assert found == expected, json.dumps([found, expected], sort_keys=True)

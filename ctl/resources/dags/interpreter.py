@@ -41,7 +41,7 @@ RUNTIME: Final = f"app/{airflow_runtime.PACKAGE}"
 _RELOCATED: Final = (".py", ".yaml", ".yml", ".json", ".toml", ".cfg", ".ini")
 _ENVIRONMENTS_KEPT: Final = 3
 # Compiling these takes many minutes, and the image has no compiler.
-_WHEELS_ONLY: Final = [f"--only-binary={each}" for each in ("pandas", "numpy", "pyarrow", "scipy", "scikit-learn")]
+NEVER_BUILT: Final = ("pandas", "numpy", "pyarrow", "scipy", "scikit-learn")
 _FREE_BYTES_MIN: Final = 32 * 2**20
 # Connections hold passwords, so they are neither in the job's spec nor in a command.
 _LAUNCHER: Final = """\
@@ -92,6 +92,7 @@ def stage(image: DagImage, target: Path) -> None:
     (runtime / airflow_runtime.DESCRIPTORS).write_bytes(_descriptors())
     layout = {"directories": image.directories, "links": dict(image.links), "environment": dict(image.environment)}
     stated = {"version": MANIFEST_VERSION, "requirements": image.requirements, "dag_files": image.dag_files, **layout}
+    stated["shares_root"] = True
     (runtime / MANIFEST).write_bytes(msgspec.json.encode(stated, order="sorted"))
     for path in (target, *target.rglob("*")):  # the image's user is not the owner
         path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
@@ -230,11 +231,19 @@ def _install(prefix: Path, requirements: Sequence[str], base: str) -> None:
         has_own_index = any(line.startswith(("-i", "--index-url")) for line in requirements)
         settings = {"UV_CACHE_DIR": str(prefix.parent.with_name("uv")), "UV_INDEX_STRATEGY": "unsafe-best-match"}
         settings |= PipSettings().environment(Path.cwd(), has_own_index=has_own_index)
-        install = [*uv, "pip", "install", f"--python={partial}", *_WHEELS_ONLY, f"--requirements={listed}"]
+        install = [*uv, "pip", "install", f"--python={partial}", f"--requirements={listed}"]
         try:
             create = [*uv, "venv", "--relocatable", "--no-project", f"--python={base}", str(partial)]
             _run(create, "create a virtual environment", remedy, env=settings)
-            _run(install, "install the requirements", remedy, env=settings)
+            try:  # wheels first, as in the image: building the newest release may need a compiler or a download
+                _run([*install, "--only-binary=:all:"], "install the requirements", remedy, env=settings)
+            except FailedPrecondition:
+                _run(
+                    [*install, f"--only-binary={','.join(NEVER_BUILT)}"],
+                    "install the requirements",
+                    remedy,
+                    env=settings,
+                )
         except FailedPrecondition as error:
             if os.strerror(errno.ENOSPC) not in str(error) and shutil.disk_usage(work).free >= _FREE_BYTES_MIN:
                 raise

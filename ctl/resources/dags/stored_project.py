@@ -41,6 +41,7 @@ class Layout(msgspec.Struct, frozen=True):
     links: dict[str, str] = {}
     environment: dict[str, str] = {}
     dag_files: tuple[str, ...] = ()
+    shares_root: bool = False  # False: its tasks neither work with the workspace at / nor wait for their input
 
 
 @dataclass(frozen=True, slots=True)

@@ -170,7 +170,7 @@ def _build(app: App, image: DagImage, work: Path) -> str:
     kinds = [exact_node(app, node).node.device.arch for node in transfer.ready_nodes(app)]
     architecture: str = max(sorted(kinds), key=kinds.count)
     if not jobs.is_wanted(app) and os.path.isfile(image.base):
-        return _on_archive(image, work)
+        return _on_archive(app, image, work)
     layer.write_project_layer(work / "context/app.tar", work / "staged", image.links)
     if not jobs.is_wanted(app):
         try:
@@ -198,7 +198,7 @@ def _with_builder(builder: builders.Builder, image: DagImage, work: Path, archit
     return built.architecture
 
 
-def _on_archive(image: DagImage, work: Path) -> str:
+def _on_archive(app: App, image: DagImage, work: Path) -> str:
     with open(work / "base", "w+b") as plain:
         with source.opened(image.base) as given:
             plain.writelines(given.chunks())
@@ -207,7 +207,8 @@ def _on_archive(image: DagImage, work: Path) -> str:
         python, layers = python_of(base), [work / "layer"]
         compiler = interpreter.find_python(python.version)
         if image.requirements != (f"apache-airflow=={AIRFLOW_VERSION}",) or not _has_airflow(base):
-            layer.install(work / "context/requirements.txt", work / "packages", python, base.architecture)
+            building = {"on_build": lambda name: app.note(f"building {name}"), "never_built": interpreter.NEVER_BUILT}
+            layer.install(work / "context/requirements.txt", work / "packages", python, base.architecture, **building)
             if compiler:
                 _compile(compiler, work / "packages", layer.PACKAGES)
             layers.insert(0, work / "packages.tar")  # a layer of their own, which the project's versions share
@@ -229,5 +230,5 @@ def _has_airflow(base: BaseImage) -> bool:
 
 def _compile(python: str, directory: Path, inside: str) -> None:
     """Without bytecode, each task would compile Airflow again. A layer has no times to check it against."""
-    options = ["-qq", "-j0", "--invalidation-mode=unchecked-hash", "-d", inside]
+    options = ["-qq", "-j0", "-x", "/tests/", "--invalidation-mode=unchecked-hash", "-d", inside]
     subprocess.run([python, "-I", "-m", "compileall", *options, str(directory)], check=False)

@@ -7,7 +7,7 @@ import stat
 import tarfile
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from cloudless.airflow_runtime import PROJECT, PROJECT_SOURCE
 from cloudless.ctl.commands.workflow.building.base import Interpreter
@@ -18,12 +18,14 @@ PACKAGES: Final = "/app-packages"
 MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64", "arm": "armv7l", "386": "i686"}
 
 
-def install(requirements: Path, target: Path, python: Interpreter, architecture: str) -> None:
-    """Takes only wheels from an index. Raises FailedPrecondition (BuildFailed, ToolMissing)."""
+def install(requirements: Path, target: Path, python: Interpreter, architecture: str, **building: Any) -> None:
+    """Takes only wheels from an index, unless `building` has the options that allow more.
+    Raises FailedPrecondition (BuildFailed, ToolMissing)."""
     from cloudless.host.python_packages import installation, interpreter  # slow to import
 
     machine, library = MACHINES.get(architecture, architecture), "musl" if python.musl else "gnu"
-    installation.install(requirements, target, interpreter.Interpreter(python.version, machine, library))
+    wanted = interpreter.Interpreter(python.version, machine, library)
+    installation.install(requirements, target, wanted, **building)
 
 
 def write_layer(layer: Path, code: Path, packages: Path | None, *, left_out: frozenset[Path]) -> int:

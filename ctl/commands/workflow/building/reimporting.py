@@ -67,6 +67,8 @@ def _read(app: App, workflow: Any, stored: dict[str, Any]) -> Parsed:
         )
         parsed = reading.compiled(parse([], namespace=app.namespace), image, found.description, files, app.namespace)
     manifests.refuse_problems(app, parsed.problems, NOTHING)
+    if not project.layout.shares_root:
+        parsed = workspace.for_older_image(parsed)
     for warning in parsed.warnings:
         app.note(f"warning: {warning}")
     return replace(
