@@ -8,15 +8,18 @@ from typing import Final
 from cloudless.core import spec as s
 from cloudless.core.references import environment_secrets
 from cloudless.core.rules.security import granted_sysctls
-from cloudless.core.rules.volume import mount_path_problem, volume_mount_problem
+from cloudless.core.rules.volume import mount_path_problem, root_mount, volume_mount_problem
 from cloudless.core.since import schema_used
 
 SPEC_SCHEMA: Final = 19  # the newest schema that this software understands
+ROOT_VOLUME_SCHEMA: Final = 19
 
 
 def spec_schema_of(spec: s.WorkloadSpec) -> int:
     """The schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or later."""
     declared = schema_used(spec)
+    if declared < ROOT_VOLUME_SCHEMA and any(map(root_mount, s.all_containers(spec))):  # older software refuses it
+        return ROOT_VOLUME_SCHEMA
     if declared < 18 and spec.step and has_newer_pattern(spec.step.redact):
         return 18
     if declared < 17 and granted_sysctls(spec):  # older agents refuse them

@@ -367,7 +367,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     },
     spec.VolumeMount: {
         "name": "Name of one of the workload's volumes.",
-        "mount_path": "Mount path in the container.",
+        "mount_path": "Mount path in the container. A subPath of a persistent volume may be mounted at /.",
         "read_only": "Whether the mount is read-only.",
         "sub_path": "File or directory within the volume to mount, instead of its root.",
         "sub_path_expr": "Like subPath, with $(NAME) replaced by the container's variables.",

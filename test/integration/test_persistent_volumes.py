@@ -25,7 +25,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing import waiting
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.images.layered_image import Member, directory, write_image
+from cloudless.testing.images.layered_image import Member, directory, symlink, write_image
 from cloudless.testing.missing import missing
 from cloudless.testing.storage.node_disk import shut_down
 
@@ -245,6 +245,37 @@ def test_a_large_directory_is_not_uploaded_over_files_that_were_restored(fabric:
         fabric.ctl("cp", f"{volume}:/db", str(tmp_path / "found"))
         assert ((tmp_path / "found").read_text(), "already has files" in said) == (wanted, is_restored)
         fabric.ctl("delete", "-f", str(tmp_path), "--volumes", "--wait")
+
+
+@pytest.mark.parametrize("host_users", [True, False])
+def test_replicas_share_a_root_in_which_the_images_files_are_read_only(fabric, tmp_path, host_users) -> None:
+    image, name = "cloudless.local/rooted:test", f"rooted-{host_users}".lower()
+    layer = [*map(directory, ("opt", "opt/tool", "work", "work/data", "empty")), Member("opt/tool/own", "the image's")]
+    layer += [Member("work/data/hidden", ""), symlink("input", "/work/data"), symlink("opt/alias", "tool/own")]
+    fabric.ctl("image", "import", str(write_image(tmp_path / "image.tar", image, layer, config={"User": "0"})))
+    more = {"replicas": 2, "securityContext": {"hostUsers": host_users}}
+    work = {"name": "data", "mountPath": "/work", "subPath": "work"}
+    rooted = manifest(name, mount={"mountPath": "/", "subPath": "root"}, mounts=[work], **more)
+    apply(fabric, rooted.replace(IMAGE, image))
+    first, second = (each for each in fabric.ctl("get", "replicas", "-o", "name").stdout.split() if name in each)
+
+    def run(replica: str, script: str) -> str:
+        return fabric.ctl("exec", replica, "--", "sh", "-c", script).stdout.strip()
+
+    run(first, "mkdir /new /opt/staging && echo old >/opt/staging/rows && echo 1 >>/new/log && echo x >/input/x")
+    run(second, "rm -r /opt/staging && mkdir /opt/staging && echo new >/opt/staging/rows && echo 2 >>/new/log")
+    fabric.kill("agent-n1")
+    fabric.start_agent(NODE)
+    until(lambda: run(second, "echo e >/empty/e; echo done"), what="the agent")
+    assert run(first, "cat /opt/staging/rows /new/log /empty/e; ls /work/data; cat /opt/alias").split("\n") == [
+        *("new", "1", "2", "e", "x", "the image's")
+    ]
+    refused = run(first, "for path in /opt/tool/own /opt/tool/more /bin/more /opt/alias; do touch $path; done 2>&1; :")
+    assert refused.count("Read-only") == 4, refused
+    fabric.ctl("delete", "workload", name, "--wait")
+    fabric.ctl("cp", f"volume/{name}:/root/opt/staging/rows", str(tmp_path / "rows"))
+    assert (tmp_path / "rows").read_text() == "new\n"
+    fabric.ctl("delete", "volume", name, "--yes", "--wait")
 
 
 def test_fs_group_copy_from_sub_path_and_read_only(fabric: LocalFabric) -> None:

@@ -14,14 +14,17 @@ import structlog
 from cloudless.agent.runtime import sources
 from cloudless.agent.runtime.containerd.file_mounts import FileMounts
 from cloudless.agent.runtime.containerd.plans import ContainerStorage, fs_group_of
+from cloudless.agent.runtime.containerd.volumes import root_volume
 from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed, declared
+from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
-from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
+from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths, make_directories
 from cloudless.agent.runtime.containerd.volumes.volume_files import Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import fs_group
 from cloudless.core.downward import ReplicaFacts
 from cloudless.core.rules.file import is_file_volume, path_parts
+from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container, EphemeralVolume, all_containers
 from cloudless.errors import FailedPrecondition
 from cloudless.workflow import step_jobs
@@ -100,9 +103,36 @@ class Mounter:
         self._cached.setdefault(sandbox.replica_id, {})[container.name] = _file_sources(sandbox)
         return replace(storage, mounts={"/" + "/".join(parts): source for parts, source in found.items()})
 
+    def with_root_volume(
+        self,
+        document: Mapping[str, Any],
+        replica_id: str,
+        container: Container,
+        storage: ContainerStorage,
+        image: RootFilesystem,
+    ) -> dict[str, Any]:
+        """Returns the OCI spec with the volume that is mounted at / as its root. Blocks. Raises FailedPrecondition,
+        InvalidArgument."""
+        volumes = {mount_target(mount.mount_path): mount.name for mount in container.volume_mounts}
+        name = volumes.pop("/")
+        own = {path for path, volume in volumes.items() if volume == name}
+        try:
+            layout = root_volume.layout_of(image, own=own, others=volumes.keys() - own)
+            root = self._sub_paths.bind_root(replica_id, container.name, storage.mounts["/"])
+            make_directories(root, layout.directories)
+        except OSError as error:
+            what = f"cannot mount volume {name} at /: {error.strerror}"
+            raise FailedPrecondition(what, reason="StorageUnavailable") from None
+        aliases = {}
+        for path, real in layout.aliases.items():
+            outer = root_volume.mount_of(real, own) or "/"
+            below = real.removeprefix(outer).lstrip("/")
+            aliases[path] = self._sub_paths.bind(replica_id, storage.mounts[outer], below, name=name, create=True)
+        return root_volume.rooted(document, root, layout, aliases)
+
     async def started(self, replica_id: str, container: Container) -> None:
         if container.volume_mounts:  # a subPath or a host path may be pinned
-            await asyncio.to_thread(self._sub_paths.release, replica_id)
+            await asyncio.to_thread(self._sub_paths.release, replica_id, keep_roots=True)
 
     async def forget(self, replica_id: str) -> None:
         self._cached.pop(replica_id, None)

@@ -26,6 +26,7 @@ from cloudless.agent.runtime.containerd.tasks import Plan
 from cloudless.agent.runtime.containerd.volumes import host_paths
 from cloudless.agent.runtime.containerd.volumes.image_volumes import with_kept
 from cloudless.agent.runtime.containerd.volumes.replica_secrets import ReplicaSecrets
+from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.agent.runtime.containerd.volumes.storage import VARIABLES, Storage
 from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.host_access import HostAccess
@@ -38,7 +39,7 @@ from cloudless.core.downward import NodeFacts, ReplicaFacts
 from cloudless.core.image_port import choose_port
 from cloudless.core.rules import security as security_rules
 from cloudless.core.rules.file import is_file_volume
-from cloudless.core.rules.volume import mount_target
+from cloudless.core.rules.volume import mount_target, root_mount
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower.names import may_have_token
@@ -147,6 +148,8 @@ class Planner:
         )
         if container.devices:
             plan = await self._with_devices(plan, sandbox, container)
+        if root_mount(container):
+            plan = await self._with_root_volume(plan, sandbox, container, storage, images, image)
         if label := plan.spec["linux"].get("mountLabel"):
             await asyncio.to_thread(self._label, sandbox, container, storage, shared, label)
         if (chosen := _runtime_class(sandbox, container)).flags:
@@ -291,6 +294,21 @@ class Planner:
             users=self.sandboxes.users(sandbox.replica_id),
         )
         return replace(storage, volumes={**storage.volumes, **paths})
+
+    async def _with_root_volume(
+        self,
+        plan: Plan,
+        sandbox: Sandbox,
+        container: Container,
+        storage: ContainerStorage,
+        images: ImageStore,
+        image: ResolvedImage,
+    ) -> Plan:
+        if _runtime_class(sandbox, container).own_kernel:  # it would keep the writes to its root in its own overlay
+            return replace(plan, spec={**plan.spec, "root": {**plan.spec["root"], "readonly": True}})
+        async with images.view(image) as mounts:
+            arguments = (plan.spec, sandbox.replica_id, container, storage, RootFilesystem(mounts))
+            return replace(plan, spec=await asyncio.to_thread(self.mounter.with_root_volume, *arguments))
 
     async def _host_paths(self, sandbox: Sandbox, container: Container) -> dict[str, Path]:
         if not any(volume.host_path for volume in sandbox.spec.volumes):

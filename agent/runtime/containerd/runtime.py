@@ -195,7 +195,7 @@ class ContainerdRuntime:
             images.snapshotter = await client.choose_snapshotter(self._config.containerd_snapshotter)
             await asyncio.to_thread(self._folders.prepare)
             await asyncio.to_thread(self._storage.adopt_secrets)
-            await asyncio.to_thread(self._planner.sub_paths.release_all)
+            await asyncio.to_thread(self._planner.sub_paths.release_all, keep_roots=True)
             self._close_fifos()
             self._abandoned = await asyncio.to_thread(AbandonedFifos, self._folders.fifos)
             asyncio.get_running_loop().call_later(_SHIM_OPEN_TIMEOUT_S, self._abandoned.close)

@@ -57,6 +57,11 @@ def mount_target(path: str) -> str:
     return "/" + "/".join(path_parts(path))
 
 
+def root_mount(container: Container) -> VolumeMount | None:
+    """Returns the mount that replaces the container's root file system, if it has one."""
+    return next((mount for mount in container.volume_mounts if mount.mount_path == "/"), None)
+
+
 def volume_mount_problem(path: str, *, is_host_path: bool = True) -> str:
     """Why a manifest cannot mount a volume there; empty if it can. Unlike an image, a manifest may mount within /dev.
     It may also mount a host path at /dev and in /sys."""
@@ -160,6 +165,10 @@ def _mounted(mount: VolumeMount, by_name: Mapping[str, Volume], path: str, *, vo
             known = ", ".join(name for name in by_name if name)[:400] or "none"
             what = f"the workload has no volume {mount.name[:80]!r}"
             yield Violation(f"{path}.name", what, f"it has {known}; see {volumes}")
+    elif mount.mount_path == "/":
+        if volume.persistent is None or not mount.sub_path or mount.read_only:
+            what = "'/' is the root directory, where only a writable subPath of a persistent volume can be mounted"
+            yield Violation(f"{path}.mountPath", what, "write a directory in the container, such as /data")
     elif volume.host_path is None and volume_mount_problem(target, is_host_path=False) != volume_mount_problem(target):
         what = f"{target[:80]!r} {_RESERVED}"
         yield Violation(f"{path}.mountPath", what, "write a directory in the container, such as /data")
@@ -214,7 +223,7 @@ def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
             yield Violation(f"{one}.name", "a name is required", "name one of the workload's volumes")
         yield from printable(mount.mount_path, f"{one}.mountPath")
         target = mount_target(mount.mount_path)
-        if problem := volume_mount_problem(mount.mount_path):
+        if mount.mount_path != "/" and (problem := volume_mount_problem(mount.mount_path)):
             what = f"{mount.mount_path[:80]!r} {problem}" if mount.mount_path else "a path is required"
             yield Violation(f"{one}.mountPath", what, "write a directory in the container, such as /data")
         elif target in paths:

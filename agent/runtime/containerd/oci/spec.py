@@ -461,6 +461,7 @@ def _mounts(
     given = {volume.name for volume in sandbox.spec.volumes if is_file_volume(volume)}
     of_host = {volume.name for volume in sandbox.spec.volumes if volume.host_path is not None}
     targets = {mount_target(wanted.mount_path): wanted for wanted in container.volume_mounts}
+    targets.pop("/", None)  # see `volumes.root_volume`
     mounts = [each for each in mounts if each["destination"] not in targets]
     for target, wanted in sorted(targets.items()):  # parents before their submounts
         if why := volume_mount_problem(wanted.mount_path, is_host_path=wanted.name in of_host):

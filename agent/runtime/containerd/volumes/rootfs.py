@@ -72,6 +72,11 @@ class RootFilesystem:
                 pending += target.split("/")[::-1]
         return trail[-1]
 
+    def path_of(self, entry: Entry) -> str:
+        """Returns the path of a file in the container, without symbolic links."""
+        layer = next(layer for layer in self._layers if entry.paths[0].is_relative_to(layer))
+        return str("/" / entry.paths[0].relative_to(layer))
+
     def children(self, directory: Entry) -> dict[str, Entry]:
         """The entries of a directory, by name."""
         names = sorted({name for path in directory.paths for name in os.listdir(path)})

@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import os
 import secrets
 import stat
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +24,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 
 _MS_BIND: Final = 0x1000
+_ROOT: Final = "root."
 
 
 class SubPaths:
@@ -51,32 +54,57 @@ class SubPaths:
         except OSError as error:
             raise FailedPrecondition(f"{what}: {error.strerror}", reason="BadSubPath") from None
 
-    def release(self, replica_id: str) -> None:
+    def bind_root(self, replica_id: str, container: str, pinned: Path) -> Path:
+        """Returns another path to a pinned directory, for use as a container's root. runc changes to that path for each
+        exec, so it stays as an empty directory when the bind is released with `keep_roots`. Raises OSError."""
+        for earlier in (self._folder / replica_id).glob(f"{_ROOT}{container}.*"):
+            earlier.rmdir()
+        descriptor = os.open(pinned, os.O_PATH | os.O_CLOEXEC)
+        try:
+            return self._bind(replica_id, descriptor, prefix=f"{_ROOT}{container}.")
+        finally:
+            os.close(descriptor)
+
+    def release(self, replica_id: str, *, keep_roots: bool = False) -> None:
         """Idempotent. Containers keep their existing mounts. Raises OSError."""
         own = self._folder / replica_id
         if not own.is_dir():
             return
         for target in list(own.iterdir()):
             linux.detach_mounts(target)
-            (target.rmdir if target.is_dir() else target.unlink)()
-        own.rmdir()
+            if not (keep_roots and target.name.startswith(_ROOT)):
+                (target.rmdir if target.is_dir() else target.unlink)()
+        if not os.listdir(own):
+            own.rmdir()
 
-    def release_all(self) -> None:
+    def release_all(self, *, keep_roots: bool = False) -> None:
         """Releases all binds, including binds left by an agent killed during a start. Raises OSError."""
         if self._folder.is_dir():
             for replica_id in os.listdir(self._folder):
-                self.release(replica_id)
-            self._folder.rmdir()
+                self.release(replica_id, keep_roots=keep_roots)
+            if not os.listdir(self._folder):
+                self._folder.rmdir()
 
-    def _bind(self, replica_id: str, descriptor: int) -> Path:
+    def _bind(self, replica_id: str, descriptor: int, prefix: str = "") -> Path:
         own = self._folder / replica_id
         for folder in (self._folder, own):
             folder.mkdir(mode=0o711, exist_ok=True)
-        target = own / secrets.token_hex(16)  # a name that other users of the node cannot guess
+        target = own / (prefix + secrets.token_hex(16))  # a name that other users of the node cannot guess
         (target.mkdir if stat.S_ISDIR(os.fstat(descriptor).st_mode) else target.touch)()
         source = f"/proc/self/fd/{descriptor}".encode()
         linux.checked(linux.libc.mount(source, os.fsencode(target), None, ctypes.c_ulong(_MS_BIND), None))
         return target
+
+
+def make_directories(volume: Path, paths: Iterable[str]) -> None:
+    """Creates the missing directories, like the volume's root. It leaves out those that it cannot create, as in a full
+    volume or below a symbolic link, so that the container still starts."""
+    root = volume.stat()
+    for path in paths:
+        with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
+            opened.callback(os.close, descriptor := os.open(volume, os.O_PATH | os.O_CLOEXEC))
+            for part in path_parts(path):
+                opened.callback(os.close, descriptor := _open(descriptor, part, like=root))
 
 
 def _open(parent: int, name: str, *, like: os.stat_result | None) -> int:
@@ -87,7 +115,7 @@ def _open(parent: int, name: str, *, like: os.stat_result | None) -> int:
         if like is None:
             raise
     try:
-        os.mkdir(name, 0o700, dir_fd=parent)
+        _make_directory(parent, name, like)
     except FileExistsError:  # another replica was faster
         return _open(parent, name, like=None)
     descriptor = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
@@ -98,3 +126,18 @@ def _open(parent: int, name: str, *, like: os.stat_result | None) -> int:
         os.close(descriptor)
         raise
     return descriptor
+
+
+def _make_directory(parent: int, name: str, like: os.stat_result) -> None:
+    try:
+        os.mkdir(name, 0o700, dir_fd=parent)
+    except OSError as error:
+        if error.errno != errno.EOVERFLOW:
+            raise
+        # The volume is mapped for a user namespace, which has no id for the agent. These calls affect only this thread.
+        gid, uid = linux.libc.setfsgid(like.st_gid), linux.libc.setfsuid(like.st_uid)
+        try:
+            os.mkdir(name, 0o700, dir_fd=parent)
+        finally:
+            linux.libc.setfsuid(uid)
+            linux.libc.setfsgid(gid)
