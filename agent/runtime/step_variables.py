@@ -82,7 +82,8 @@ async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadI
     if step is None:
         return await _prepared_for_batch(sandbox, directory)
     try:
-        if not step.downloads and not await asyncio.to_thread(os.path.lexists, directory.path / INPUT):
+        is_written_elsewhere = step.downloads or step_jobs.awaits_input(sandbox.spec)  # by `steps.reporter`
+        if not is_written_elsewhere and not await asyncio.to_thread(os.path.lexists, directory.path / INPUT):
             text = await read_input(sandbox.replica_id) if step.has_input else "null"
             await asyncio.to_thread(write_atomic, directory.path / INPUT, text.encode(), mode=0o444)
         await asyncio.to_thread(_make_shared, directory.path / CHECKPOINT)

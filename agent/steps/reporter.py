@@ -31,6 +31,7 @@ from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import StepAttempt
 from cloudless.core.storage.bucket_access import REGION, REPLICA_KEY_PREFIX, STEP_KEY_PREFIX
 from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, NotFound
+from cloudless.host.files import write_atomic
 from cloudless.observe import redaction
 from cloudless.observe.replica_text import ReplicaMask
 from cloudless.s3.endpoint import S3Location
@@ -46,6 +47,7 @@ RETRY_S_MAX: Final = 10.0
 UPLOAD_TRIES: Final = 12  # the retries take about a minute and a half
 UPLOADS_MAX: Final = 2
 LOGS_S: Final = 60.0  # how long the removal of a replica waits for its logs
+_POLL_PAUSE_S: Final = 0.02
 _RUNNING: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 
@@ -151,17 +153,38 @@ class StepReporter:
                         await self._checkpoints.forget(each.replica_id)
 
     def _follow(self, replica_id: str, status: ReplicaStatus, replicas: Replicas, tasks: asyncio.TaskGroup) -> None:
-        """Has the checkpoint of a step saved while it runs."""
+        """Attends to a step while it runs."""
         assignment = replicas.assignment(replica_id)
         if assignment is None or assignment.spec.step is None or assignment.stopping or status.phase in _ENDED:
             self._stop_saving(replica_id)
             return
         if replica_id not in self._running and status.phase in _RUNNING:
             paused = asyncio.Event()
-            saving = self._checkpoints.keep_saving(_sandbox(assignment), assignment.spec.step, paused)
-            self._running[replica_id] = tasks.create_task(saving), paused
+            attending = self._attend(_sandbox(assignment), assignment.spec.step, paused)
+            self._running[replica_id] = tasks.create_task(attending), paused
         if replica_id in self._running and replicas.is_frozen(replica_id):
             self._running[replica_id][1].set()
+
+    async def _attend(self, sandbox: Sandbox, step: StepAttempt, paused: asyncio.Event) -> None:
+        """Gives a program that waits for its input that file, and then saves its checkpoint. Runs until cancelled."""
+        backoff = Backoff(first_s=0.5, max_s=RETRY_S_MAX)
+        while step_jobs.awaits_input(sandbox.spec):
+            try:
+                await self._write_input(sandbox)
+                break
+            except (CloudlessError, OSError) as error:
+                if isinstance(error, CloudlessError) and error.reason == step_jobs.NOT_BEGUN:
+                    await asyncio.sleep(_POLL_PAUSE_S)  # the coordinator has already waited
+                else:
+                    log.info("step.input_delayed", replica=sandbox.replica_id, cause=str(error))
+                    await asyncio.sleep(backoff.fail())
+        await self._checkpoints.keep_saving(sandbox, step, paused)
+
+    async def _write_input(self, sandbox: Sandbox) -> None:
+        path = (await self.runtime.step_directory(sandbox)).path / INPUT
+        if not await asyncio.to_thread(os.path.lexists, path):
+            text = await self.input_of(sandbox.replica_id)
+            await asyncio.to_thread(write_atomic, path, text.encode(), mode=0o444)
 
     def _stop_saving(self, replica_id: str) -> None:
         if replica_id in self._running:

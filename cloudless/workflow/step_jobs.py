@@ -13,6 +13,8 @@ from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
 from cloudless.workflow.engine.values import json_values
 
 UNMASKED_VARIABLE: Final = "CLOUDLESS_UNMASKED_OUTPUT"  # of a job: top-level fields of its output, with commas
+EARLY_VARIABLE: Final = "CLOUDLESS_EARLY_START"  # of a job: "true" if its program waits for the input file
+NOT_BEGUN: Final = "AttemptNotBegun"
 VOLUME: Final = "cloudless-step"  # holds a container's input, output and files
 VARIABLES: Final = frozenset(
     f"CLOUDLESS_{name}" for name in ("INPUT", "OUTPUT", "FILES", "FILES_URL", "STEP_KEY", "RUN_ID", "ATTEMPT")
@@ -36,6 +38,13 @@ def job_of(spec: WorkloadSpec, timeout_ms: int = 0) -> WorkloadSpec:
     if timeout_ms:
         lease_ms = min(lease_ms, max(timeout_ms, LEASE_MS_MIN))
     return replace(job, disruption=replace(job.disruption, lease_duration_ms=lease_ms))
+
+
+def awaits_input(spec: WorkloadSpec) -> bool:
+    """Whether a step's job may start before it has its input, and so before its attempt has begun."""
+    if spec.step is None or spec.step.downloads or spec.init_containers or len(spec.containers) != 1:
+        return False
+    return any((variable.name, variable.value) == (EARLY_VARIABLE, "true") for variable in spec.containers[0].env)
 
 
 def files_prefix(step: StepAttempt) -> str:

@@ -80,6 +80,12 @@ def test_attempts_that_wake_beside_their_replacements_give_one_result_under_faul
     assert dict(outcome.counts)["attempts that woke"]
 
 
+def test_a_job_that_starts_early_runs_only_its_own_attempt_under_faults():
+    outcome = run_seed(0, profile=Profile(early_starts=True, fault_phase_s=15.0, start_pause_s=10.0))
+    assert outcome.violation == ""
+    assert dict(outcome.counts)["early jobs seen"]
+
+
 def test_only_greedy_and_quota_limited_namespaces_are_refused():
     outcome = run_seed(0, profile=Profile(neighbours=True, fault_phase_s=15.0, stalls=0.0, start_pause_s=4.0))
     assert outcome.violation == ""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
@@ -12,10 +14,16 @@ from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.workflows.jobs import logs, reports, survivors
-from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on
+from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, require_begun
 from cloudless.coordinator.workflows.jobs.state import StepLog
 from cloudless.coordinator.workflows.runs import inputs
 from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workloads.core.records import retries
+from cloudless.core.model import Replica
+from cloudless.core.spec import StepAttempt
+from cloudless.errors import Compacted, WatchLagged
+
+_BEGIN_WAIT_S: Final = 3.0  # below a node's timeout for the call
 
 
 class StepJobs(BaseHandlers):
@@ -25,7 +33,7 @@ class StepJobs(BaseHandlers):
 
     async def GetStepInput(self, request: pb.GetStepInputRequest, context: Any) -> pb.GetStepInputResponse:
         node_id = await self._node(request)
-        replica, step = attempt_on(self._backend.state, node_id, request.replica_id)
+        replica, step = await self._begun(node_id, request.replica_id)
         engine = engine_of(self._backend)
         attempt = inputs.attempt_of(engine, replica.namespace, step)
         if request.check_only:
@@ -42,6 +50,20 @@ class StepJobs(BaseHandlers):
         node_id, sent = await self._node(request), [from_proto(each, StepLog) for each in request.logs]
         await self._backend.write(reports.logs_entry(self._backend.state, node_id, request.replica_id, sent))
         return pb.SaveStepLogsResponse()
+
+    async def _begun(self, node_id: str, replica_id: str) -> tuple[Replica, StepAttempt]:
+        """Waits a few seconds for the attempt of an early job. Raises as `attempt_on` and `require_begun` do."""
+        replica, _ = attempt_on(self._backend.state, node_id, replica_id)
+        key = (replica.namespace, replica.workload)
+        if retries.is_early(self._backend.state.workloads.get(key)):
+            watch = self._backend.store.watch()
+            with contextlib.closing(watch), contextlib.suppress(TimeoutError, Compacted, WatchLagged):
+                async with asyncio.timeout(_BEGIN_WAIT_S):
+                    while retries.is_early(self._backend.state.workloads.get(key)) and await watch.several():
+                        pass
+        replica, step = attempt_on(self._backend.state, node_id, replica_id)
+        require_begun(self._backend.state, replica)
+        return replica, step
 
     async def _node(self, request: Any) -> str:
         """The caller, once this coordinator knows of its replica: a node takes NotFound as final."""

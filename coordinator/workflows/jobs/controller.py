@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import functools
 from collections import Counter, OrderedDict
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Final
 
 import structlog
@@ -21,12 +21,13 @@ from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.watch import Watch
-from cloudless.coordinator.workflows.jobs import bucket, jobs, plan
+from cloudless.coordinator.workflows.jobs import bucket, early, jobs, plan
 from cloudless.coordinator.workflows.jobs.reports import end_attempt
 from cloudless.coordinator.workflows.runs.committer import ACTOR
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import JOB, Entry
+from cloudless.coordinator.workloads.core.records import retries
 from cloudless.core import shares
 from cloudless.errors import (
     CloudlessError,
@@ -46,9 +47,12 @@ log = structlog.get_logger(__name__)
 
 IN_FLIGHT_MAX: Final = 64
 RETRY_S: Final = 1.0
+EARLY_JOBS_MAX: Final = 4  # of the fabric; with more runs at once, the nodes have no idle time to gain from
+_EARLY_CHECK_S: Final = 5.0
 _REFUSED: Final = ("QuotaNeedsLimit", "HostPortInUse")  # by the log, for as long as the job's spec is what it is
 
 RunKey = tuple[str, int]
+Action = plan.Action | early.StartEarly
 
 
 class StepJobController(LeaderLoop):
@@ -60,7 +64,8 @@ class StepJobController(LeaderLoop):
         self._runs: dict[WorkloadKey, RunKey] = {}
         self._dirty = shares.FairQueue[RunKey]()
         self._over_quota: dict[str, OrderedDict[RunKey, None]] = {}  # by namespace: runs that wait to create a job
-        self._busy: dict[WorkloadKey, plan.Action] = {}
+        self._busy: dict[WorkloadKey, Action] = {}
+        self._early: set[WorkloadKey] = set()
         self._watch: Watch[State] | None = None  # open only while there is work, so that other fabrics pay nothing
         self._watching: asyncio.Task[None] | None = None
         self._in_doubt = False  # a failed proposal may still create a job, so the watch stays open
@@ -72,15 +77,18 @@ class StepJobController(LeaderLoop):
             self._dirty.add(namespace, key)
             self.wake()
 
-    async def lead(self, term: int) -> None:
+    async def lead(self, term: int) -> float | None:
         if self._watching is not None:
             self._watching.cancel()
         self._catch_up()
+        for key in sorted(self._early):  # they expire without any change
+            self._dirty.add(key[0], self._runs[key])
         self._start(term)
         if not (self._jobs or self._busy or self._over_quota or self._in_doubt):
             self._close_watch()
         if self._watch is not None:
             self._watching = self.spawn(self._wake_on_change(self._watch))
+        return _EARLY_CHECK_S if self._early else None
 
     async def _wake_on_change(self, watch: Watch[State]) -> None:
         with contextlib.suppress(CloudlessError):  # `_catch_up` gets it again
@@ -90,7 +98,7 @@ class StepJobController(LeaderLoop):
     def end_term(self) -> None:
         self._close_watch()
         self._listed = False
-        for each in (self._jobs, self._runs, self._dirty, self._over_quota):
+        for each in (self._jobs, self._runs, self._dirty, self._over_quota, self._early):
             each.clear()
 
     def _close_watch(self) -> None:
@@ -121,6 +129,7 @@ class StepJobController(LeaderLoop):
             self._dirty.add(namespace, (namespace, run_id))
 
     def _note_workload(self, state: State, key: WorkloadKey) -> None:
+        self._early.discard(key)
         if (run := self._runs.pop(key, None)) is not None:
             self._dirty.add(key[0], run)
             del self._jobs[run][key[1]]
@@ -130,6 +139,8 @@ class StepJobController(LeaderLoop):
             run = self._runs[key] = (key[0], record.spec.step.run)
             self._dirty.add(key[0], run)
             self._jobs.setdefault(run, {})[key[1]] = None
+            if retries.is_early(record):
+                self._early.add(key)
 
     def _note_replica(self, state: State, replica_id: str) -> None:
         replica = state.replicas.get(replica_id)
@@ -149,9 +160,8 @@ class StepJobController(LeaderLoop):
             return (allowed := left(namespace)) is None or creating[namespace] < allowed
 
         def begin(key: RunKey) -> None:
-            namespace, found = key[0], self._engine.live(*key)
-            live = None if found is None else (graph_of(found[0]), found[1])
-            for action in plan.plan(state, namespace, live, self._jobs.get(key, ())):
+            namespace = key[0]
+            for action in self._actions(state, key):
                 if not has_slot(namespace):
                     self._dirty.add(namespace, key)
                     return
@@ -173,9 +183,18 @@ class StepJobController(LeaderLoop):
         while run := self._dirty.pop_if(has_slot):
             begin(run)
 
-    async def _work(self, key: RunKey, action: plan.Action, term: int) -> None:
+    def _actions(self, state: State, key: RunKey) -> Iterator[Action]:
+        found, names = self._engine.live(*key), self._jobs.get(key, ())
+        if found is not None:
+            may_start = len(self._early) + len(self._busy) < EARLY_JOBS_MAX
+            yield from early.plan(state, *found, names, now_ms=self._store.now_ms(), may_start=may_start)
+        yield from plan.plan(state, key[0], None if found is None else (graph_of(found[0]), found[1]), names)
+
+    async def _work(self, key: RunKey, action: Action, term: int) -> None:
         try:
             match action:
+                case early.StartEarly():
+                    await self._store.propose(action.put, actor=ACTOR, term=term)
                 case plan.Create():
                     await self._create(key, action, term)
                 case plan.GiveUp():
@@ -222,6 +241,6 @@ class StepJobController(LeaderLoop):
                 raise
             failure = Failure(error.reason, "; ".join(filter(None, (error.message, error.remedy))))
             info = json_values.encode({"job": action.name})
-            retries = 0 if error.reason == bucket.MISSING else None
-            event = events.Fail(token.id, token.attempt, failure, retries=retries, info=info)
+            retries_left = 0 if error.reason == bucket.MISSING else None
+            event = events.Fail(token.id, token.attempt, failure, retries=retries_left, info=info)
             await end_attempt(self._engine, *key, event)

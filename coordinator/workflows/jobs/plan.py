@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -49,7 +49,7 @@ class SetClock:
 
 @dataclass(frozen=True, slots=True)
 class Annotate:
-    """More is known about the nodes of a fan-out since this job, which still waits for one, was created."""
+    """Replaces the job's hints: more is known about the nodes of a fan-out, or an early job's attempt has begun."""
 
     name: str
     hints: dict[str, str]
@@ -58,7 +58,7 @@ class Annotate:
 Action: TypeAlias = Create | Remove | GiveUp | SetClock | Annotate
 
 
-def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: Iterable[str]) -> Iterator[Action]:
+def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: Collection[str]) -> Iterator[Action]:
     """`names`: of the jobs whose `spec.step` names the run. `live` is None if the run has ended."""
     wanted: dict[tuple[int, int], Token] = {}
     surviving: set[tuple[int, int]] = set()
@@ -72,21 +72,23 @@ def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: It
     for name in names:
         job = state.workloads[namespace, name]
         assert job.spec.step is not None
+        if live is not None and retries.is_early(job):
+            continue  # see `early`
         attempt = (job.spec.step.token, job.spec.step.attempt)
         token = wanted.pop(attempt, None)
         if token is None and attempt not in surviving:
             unwanted += [] if job.deleting else [Remove(name)]
-        elif why := _loss(state, job):
+        elif why := loss(state, job):
             yield _give_up(name, *attempt, why)
         elif token is not None and live is not None and (action := _follow(state, live, token, job)) is not None:
             yield action
     for token in wanted.values():
         assert live is not None
         name = name_of(live[1], token)
-        if (namespace, name) in state.workloads:
-            yield _give_up(name, token.id, token.attempt, f"another workload has the name {name}")
-        else:
+        if (namespace, name) not in state.workloads:
             yield Create(name, token)
+        elif not (name in names and retries.is_early(state.workloads[namespace, name])):
+            yield _give_up(name, token.id, token.attempt, f"another workload has the name {name}")
     yield from unwanted  # last, so that they do not delay the next step
 
 
@@ -134,8 +136,9 @@ def _give_up(name: str, token: int, attempt: int, why: str, *, survives: bool = 
     return GiveUp(name, events.Lose(token, attempt, why, json_values.encode({"job": name}), survives))
 
 
-def _loss(state: State, job: WorkloadRecord) -> str:
-    """The workload reconciler ends the run of a step's job only if it has lost its replica."""
+def loss(state: State, job: WorkloadRecord) -> str:
+    """Returns why the job can no longer give a result, or an empty string. The workload reconciler ends the run of a
+    step's job only if it has lost its replica."""
     if job.deleting:
         return "its job was deleted"
     if not job.runs or job.runs[0].phase is RunPhase.RUNNING:

@@ -11,10 +11,11 @@ from prometheus_client import Counter
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workflows.jobs import bucket
-from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, event_of
+from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, event_of, require_begun
 from cloudless.coordinator.workflows.jobs.state import RecordStepLogs, StepLog
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import UPGRADED_SCHEMA
+from cloudless.coordinator.workloads.core.records import retries
 from cloudless.core.quick import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.observe.replica_text import masked_status
@@ -30,6 +31,7 @@ _ENDED: Final = ("RunNotLive", "TaskNotFound", "AttemptEnded")
 async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
     """Repeatable. Raises NotFound (StepNotAssigned) once the job is gone."""
     replica, step = attempt_on(engine.store.snapshot.state, node_id, result.replica_id)
+    require_begun(engine.store.snapshot.state, replica)
     if schema_of_all(engine.store.snapshot.state) < UPGRADED_SCHEMA:
         result = replace(result, output_stored=False)
     spec = engine.store.snapshot.state.spec_of(replica)
@@ -56,6 +58,8 @@ async def end_attempt(engine: RunEngine, namespace: str, run_id: int, event: eve
 def logs_entry(state: State, node_id: str, replica_id: str, logs: Sequence[StepLog]) -> RecordStepLogs:
     """Raises NotFound (StepNotAssigned), InvalidArgument."""
     replica, step = attempt_on(state, node_id, replica_id)
+    if retries.is_early(state.workloads.get((replica.namespace, replica.workload))):  # another step may get its token
+        raise NotFound("the attempt of this job has never begun", reason="StepNotAssigned")
     spec = state.spec_of(replica)
     assert spec is not None
     if [log.container for log in logs] != step_jobs.logged_containers(spec):

@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.records import retries
 from cloudless.coordinator.workloads.core.records.runs import ENDED, ended_by_device
 from cloudless.core.model import Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.spec import StepAttempt
-from cloudless.errors import InvalidArgument, NotFound
+from cloudless.errors import InvalidArgument, NotFound, Unavailable
 from cloudless.workflow import step_jobs
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import Failure
@@ -41,6 +42,13 @@ def attempt_on(state: State, node_id: str, replica_id: str) -> tuple[Replica, St
     if replica is None or spec is None or spec.step is None:
         raise NotFound(f"replica {replica_id[:80]!r} runs no workflow step on this node", reason="StepNotAssigned")
     return replica, spec.step
+
+
+def require_begun(state: State, replica: Replica) -> None:
+    """Raises Unavailable (AttemptNotBegun) for the replica of an early job. Its node asks again until the attempt has
+    begun or the job is gone."""
+    if retries.is_early(state.workloads.get((replica.namespace, replica.workload))):
+        raise Unavailable("the attempt of this job has not begun", reason=step_jobs.NOT_BEGUN)
 
 
 def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.Complete | events.Fail | events.Lose:

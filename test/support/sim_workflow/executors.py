@@ -13,8 +13,10 @@ from cloudless.coordinator.workflows.api import workers
 from cloudless.coordinator.workflows.jobs.reports import end_attempt
 from cloudless.coordinator.workflows.runs.index import WORKER
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
+from cloudless.coordinator.workloads.core.records import retries
 from cloudless.core.spec import StepAttempt
 from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.testing.sim_workflow import early_starts
 from cloudless.testing.sim_workflow.dataflow import Dataflow
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.workflow.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR
@@ -55,7 +57,10 @@ class Executors:
                         self._tasks.create_task(self._person(name, attempt))
             for _, job in sorted(self._fabric.ledger.state.workloads.items()):
                 step = job.spec.step
-                if step is not None and (step.run, step.token, step.attempt) not in self._taken:
+                if retries.is_early(job):  # its node gets no input yet
+                    self._counts["early jobs seen"] += 1
+                elif step is not None and (step.run, step.token, step.attempt) not in self._taken:
+                    early_starts.check_begun(self._fabric, job)
                     self._take((step.run, step.token, step.attempt), step.key)
                     self._tasks.create_task(self._node(step, job.metadata.name))
 

@@ -88,6 +88,16 @@ MUTANTS: Final = (
         first=1,
     ),
     Mutant(
+        "an early job is kept for whichever step gets its token",
+        (
+            "coordinator.workflows.jobs.early:plan",
+            "is_blocked or _is_overdue(job, now_ms):\n            yield Remove(name)",
+            "is_blocked or _is_overdue(job, now_ms):\n            yield Annotate(name, {})",
+        ),
+        "runs another step",
+        replace(_CALM, early_starts=True, start_pause_s=10.0),
+    ),
+    Mutant(
         "the result of a woken attempt is refused",
         (_CORE + "transitions.handlers:complete", ", any_attempt=True", ""),
         "of the woken attempt",
@@ -244,17 +254,17 @@ MUTANTS: Final = (
         first=2,
     ),
     Mutant(
-        "a namespace may take all live runs",
-        (_RUN + "admission:refusal", "own=use.own_runs", "own=0"),
-        "has taken all live runs",
-        _NEIGHBOURS,
-    ),
-    Mutant(
         "a mark stops the teardowns",
         (_CORE + "transitions.marking:mark", "with_teardowns and", "False and"),
         "a teardown is wrong",
         _DAGS,
         first=4,
+    ),
+    Mutant(
+        "a namespace may take all live runs",
+        (_RUN + "admission:refusal", "own=use.own_runs", "own=0"),
+        "has taken all live runs",
+        _NEIGHBOURS,
     ),
     Mutant(
         "coordinators count a quota apart",

@@ -42,6 +42,7 @@ class Profile:
     dataflow: bool = False  # files, large outputs and data intervals
     dags: bool = False  # a DAG's timetable, pauses, a backfill, and limits on attempts
     sleepers: float = 0.0  # the share of jobs whose node sleeps, and goes on beside the next attempt
+    early_starts: bool = False  # jobs start ahead of their attempts
 
 
 def draw(rng: random.Random) -> Profile:
@@ -63,4 +64,5 @@ def draw(rng: random.Random) -> Profile:
         dataflow=rng.random() < 0.3,
         sleepers=rng.choice((0.0, 0.0, 0.3)),
         dags=rng.random() < 0.25,
+        early_starts=rng.random() < 0.3,
     )

@@ -18,7 +18,7 @@ from cloudless.testing.sim_raft.processes import ProcessLoop
 from cloudless.testing.sim_storage import profile as storage
 from cloudless.testing.sim_storage.scenario import Outcome, describe
 from cloudless.testing.sim_storage.world import World
-from cloudless.testing.sim_workflow import dags, neighbours, oracle, pipelines
+from cloudless.testing.sim_workflow import dags, early_starts, neighbours, oracle, pipelines
 from cloudless.testing.sim_workflow.executors import Executors
 from cloudless.testing.sim_workflow.fabric import Fabric
 from cloudless.testing.sim_workflow.faults import Faults
@@ -92,6 +92,7 @@ async def _phases(fabric: Fabric) -> None:
             others += [pipelines.run(fabric, until_s)] if fabric.profile.pipelines else []
             others += [executors.dataflow.run(until_s)] if fabric.profile.dataflow else []
             others += [dags.run(fabric, until_s)] if fabric.profile.dags else []
+            others += [early_starts.run(fabric, until_s)] if fabric.profile.early_starts else []
             await asyncio.gather(faults.run(until_s), users.run(until_s), *others)
             fabric.calm, world.stalling = True, False
             await users.deploy_all()  # without triggers

@@ -14,6 +14,7 @@ from cloudless.workflow.engine.model.graph import Definition
 _HEAD: Final = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: main}\nspec:\n"
 WORKER: Final = "worker: {type: t}"
 JOB: Final = "job: {containers: [{name: main, image: etl}]}"
+EARLY_JOB: Final = "job: {containers: [{name: main, image: etl, env: [{name: CLOUDLESS_EARLY_START, value: 'true'}]}]}"
 
 
 def listed(*steps: str) -> str:

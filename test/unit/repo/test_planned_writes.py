@@ -19,7 +19,7 @@ DIRECT = {
         "network/ingress/issuance/controller.py": 2,
         "workflows/batches/controller.py": 3,
         "workflows/builtin/controller.py": 3,
-        "workflows/jobs/controller.py": 3,
+        "workflows/jobs/controller.py": 4,
         "workloads/autoscalers/controller.py": 2,
         "workloads/platform_checks.py": 1,
         "workloads/sleep/controller.py": 1,

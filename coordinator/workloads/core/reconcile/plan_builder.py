@@ -15,7 +15,7 @@ from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
 from cloudless.coordinator.workloads.core.reconcile.ids import new_ids
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import ReplicaGroups
-from cloudless.coordinator.workloads.core.records import port_sharing
+from cloudless.coordinator.workloads.core.records import port_sharing, retries
 from cloudless.coordinator.workloads.core.records.priority import PREEMPTED, PRIORITY_GAP
 from cloudless.coordinator.workloads.core.records.start_order import DEPENDENCY
 from cloudless.coordinator.workloads.core.scheduler.explain import DecisionCompactor, compact
@@ -215,6 +215,8 @@ class PlanBuilder:
             return
         if self._denied:
             return  # preemption would not help
+        if retries.is_early(self.record):
+            return  # its step may never run
         highest = self.record.spec.priority - PRIORITY_GAP
         if not any(other.spec.priority <= highest for other in self.state.workloads.values()):
             return

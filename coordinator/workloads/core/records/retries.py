@@ -15,12 +15,18 @@ from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
 FAILED_ON: Final = "cloudless.dev/failed-on"  # the node of each failed attempt of this step
 SUSPECTS: Final = "cloudless.dev/suspects"  # a node for each item of the fan-out that it failed and another completed
 STANDS_IN_FOR: Final = "cloudless.dev/stands-in-for"  # the jobs of suspended attempts, which may still succeed
-ANNOTATIONS: Final = (FAILED_ON, SUSPECTS, STANDS_IN_FOR)
+EARLY: Final = "cloudless.dev/early"  # its attempt has not begun, and may never do so
+ANNOTATIONS: Final = (FAILED_ON, SUSPECTS, STANDS_IN_FOR, EARLY)
 STRIKES_MAX: Final = 2  # one failure may be chance; after this many in a row, a node gets no more of the work
 
 
 def listed(record: WorkloadRecord, annotation: str) -> list[str]:
     return record.metadata.annotations.get(annotation, "").split() if record.spec.step is not None else []
+
+
+def is_early(record: WorkloadRecord | None) -> bool:
+    """Whether this is a step's job that was started ahead of its attempt."""
+    return record is not None and record.spec.step is not None and EARLY in record.metadata.annotations
 
 
 def is_crashing(replica: Replica) -> bool:

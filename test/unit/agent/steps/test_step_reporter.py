@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cloudless.agent.runtime.step_variables import FILES
+from cloudless.agent.runtime.step_variables import FILES, INPUT
 from cloudless.agent.runtime_api import StepDirectory
 from cloudless.agent.state.status import StatusReports
 from cloudless.agent.steps.reporter import StepReporter
@@ -14,9 +14,10 @@ from cloudless.agent.steps.transfers import Transfers
 from cloudless.api.v1 import step_job_pb2
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Container, StepAttempt, WorkloadSpec
-from cloudless.errors import FailedPrecondition
+from cloudless.core.spec import Container, EnvVar, StepAttempt, WorkloadSpec
+from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.testing.waiting import eventually
+from cloudless.workflow import step_jobs
 
 SPEC = WorkloadSpec(containers=(Container(name="main"),), step=StepAttempt(1, 2, 1, bucket="results", prefix="w/"))
 
@@ -65,6 +66,24 @@ async def node(tmp_path, monkeypatch):
     yield made
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
+
+
+async def test_a_program_that_started_early_gets_its_input_when_its_attempt_begins(node, monkeypatch):
+    main = Container(name="main", env=(EnvVar(step_jobs.EARLY_VARIABLE, "true"),))
+    node.assigned = Assignment("r", spec=replace(SPEC, containers=(main,)))
+    seen = []
+
+    async def input_of(replica_id):
+        seen.append((node.directory / INPUT).exists())
+        if len(seen) < 3:
+            raise Unavailable("not yet", reason=step_jobs.NOT_BEGUN)
+        return '{"rows": 1}'
+
+    monkeypatch.setattr(node.reporter, "input_of", input_of)
+    node.is_frozen = lambda _: False
+    node.reports.put("r", ReplicaStatus(phase=ReplicaPhase.RUNNING))
+    await eventually((node.directory / INPUT).exists)
+    assert (seen, (node.directory / INPUT).read_text()) == ([False] * 3, '{"rows": 1}')
 
 
 async def test_the_files_of_an_attempt_that_was_given_up_are_not_stored(node):
