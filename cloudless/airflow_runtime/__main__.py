@@ -2,12 +2,16 @@
 
 import gc
 import importlib
+import os
+import signal
 import sys
 
 from . import environment, workspace
 
 
 def main() -> int:
+    # Process 1 ignores a signal without a handler, and a container that started early is stopped if it is not needed.
+    signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     try:
         workspace.prepare()
     except OSError as error:

@@ -33,6 +33,7 @@ def guarded(work: Callable[[Callable[[int], None]], int], *, timeout_s: float = 
     sys.stdout.flush()
     signal.pthread_sigmask(signal.SIG_BLOCK, _FORWARDED)
     if not (child := os.fork()):
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, _FORWARDED)
         _run(work, stage)
     received: set[int] = set()

@@ -2,7 +2,7 @@
 
     tmp/, var-tmp/, projects/NAME/   mounted at /tmp, /var/tmp and the project's directory
     home/                            $HOME
-    other/                           directories that tasks made elsewhere, such as /data, by their quoted paths
+    other/                           mounted at /, so it has all other files. Older images quote the slashes of a path
     xcoms/RUN/ID.json                large XComs, and exact copies of those that nodes would change
     receipts/DAY                     a line for each task that has ended
     attempts/                        a file for each running task that has callbacks
@@ -19,6 +19,8 @@ from typing import Any
 VOLUME = "airflow-workspace"
 ROOT = "/var/lib/airflow-workspace"  # in a task
 PROJECTS = "projects/"
+HOME = "home"
+SYSTEM = "other"
 IMAGE_VARIABLE = "CLOUDLESS_PROJECT_VERSION"
 SETTING = "CLOUDLESS_WORKSPACE"  # a key of the config map `airflow`
 KEPT_DAYS = 40  # longer than a run's retention, and than the pause of a monthly DAG

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
+import math
 import os
 import re
 import sys
@@ -47,15 +49,21 @@ from .startup import configure_logging
 from .supervisor import Settings, Supervisor
 
 _DETAILS_BYTES_MAX = 16_000  # the engine keeps 16 KiB
+_INPUT_POLL_S, _INPUT_LATE_S = 0.005, 60
 _CALLBACKS_S = 120  # within the step's timeout
 _SKIPPED = {"error": {"code": "Skipped", "message": "the task was skipped"}}
 
 
 def main(_: Sequence[str]) -> int:
-    given = json.loads(Path(os.environ["CLOUDLESS_INPUT"]).read_bytes())
     configure_logging()
     task_runner.SUPERVISOR_COMMS = Settings()
     legacy.install()
+    given = _await_input()
+    try:
+        workspace.begin_task()
+    except OSError as error:
+        sys.stderr.write(f"error: {workspace.failure(error)}\n")
+        return 1
     ended = guard.guarded(partial(_work, given), timeout_s=given.get("kill_after", 0))
     if isinstance(ended, guard.Death):
         sys.stderr.write(f"error: {ended.message}\n")
@@ -67,6 +75,19 @@ def main(_: Sequence[str]) -> int:
         ended = _store(output)
     _mark().unlink(missing_ok=True)
     return ended
+
+
+def _await_input() -> dict[str, Any]:
+    """Returns the step's input, which appears later if the container has started while the previous task still ran."""
+    path, late_s = Path(os.environ["CLOUDLESS_INPUT"]), time.monotonic() + _INPUT_LATE_S
+    if space := workspace.mounted():
+        space.loaded()  # tasks of another version must not wait for this one
+    while not path.exists():
+        time.sleep(_INPUT_POLL_S)
+        if time.monotonic() > late_s:
+            sys.stderr.write("note: the task waits for its input, which its node gets from a coordinator\n")
+            late_s = math.inf
+    return dict(json.loads(path.read_bytes()))
 
 
 def _store(output: dict[str, Any] | None) -> int:
@@ -102,7 +123,6 @@ def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
             sys.stderr.write(f"warning: this task has no workspace; no other task sees {', '.join(lost)}\n")
         return _store(output)
     try:
-        space.leave()
         if output and "xcom" in output:
             protect(output, space.root)
         _add_receipt(output)
@@ -202,6 +222,8 @@ def _attempt(own: Supervisor, reach: Callable[[int], None]) -> dict[str, Any] | 
     if missing := re.fullmatch(r"The conn_id `([\w.-]+)` isn't defined", str(error)):
         where = f"the key {missing[1]} of the secret {CONNECTIONS}"
         log.error(f"put its URI into {where}; `cloudlessctl workflow import-settings .` stores those of a project")
+    if space and os.strerror(errno.EROFS) in str(error):
+        log.error("the image's directories are read-only; write to the project, to ~, or to a new one such as /data")
     context["exception"] = error
     task_runner.finalize(ti, state, context, log, error)
     if state == "up_for_retry":

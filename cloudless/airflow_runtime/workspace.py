@@ -6,14 +6,14 @@ import contextlib
 import ctypes
 import fcntl
 import functools
+import importlib
 import os
-import shutil
 import site
 import sys
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from urllib.parse import quote, unquote
+from urllib.parse import unquote
 
 from . import PROJECT, PROJECT_SOURCE, layout
 from .project_files import ProjectFiles, shared_directory, shared_file
@@ -21,54 +21,37 @@ from .project_files import ProjectFiles, shared_directory, shared_file
 _DAY_S = 86_400
 _RECEIPT_DAYS = 400
 _EXPIRING = ("tmp", "var-tmp", "xcoms", "attempts")
-_HOMES = ("home/airflow", "home/astro")  # of the official image and of Astronomer's
-# Where Compose files mount directories for data. The whole file system would take too long to search.
-_PARENTS = ("", "app", "home", "media", "mnt", "opt", "root", "srv", "usr/local", "var", "var/lib")
+# The tasks of older images copy what they create in these directories to one entry of `layout.SYSTEM`.
+_FORMER_PARENTS = ("app", "home", "media", "mnt", "opt", "root", "srv", "usr/local", "var", "var/lib")
 _BYTECODE = "__pycache__"
 
 
 class Workspace:
-    """`root` is the volume, and `system` the root of the container. The methods raise OSError."""
+    """The volume at `root`. The methods raise OSError."""
 
-    def __init__(self, root: Path, system: Path = Path("/")) -> None:
-        self.root, self._system = root, system
-        self._present: set[Path] = set()
+    def __init__(self, root: Path) -> None:
+        self.root = root
         self._project: ProjectFiles | None = None
 
     def install_project(self, version: str) -> None:
         """It stays at that version until `loaded`."""
-        if os.path.ismount(PROJECT):
-            self._project = ProjectFiles(Path(PROJECT_SOURCE), Path(PROJECT), self.root / "replaced")
-            self._project.install(version)
+        self._project = self._project or ProjectFiles(Path(PROJECT_SOURCE), Path(PROJECT), self.root / "replaced")
+        self._project.install(version)
 
     def loaded(self) -> None:
         if self._project:
             self._project.loaded()
 
     def enter(self) -> None:
-        home = shared_directory(self.root / "home")
+        """Sets the task's home, and gives it the files that the tasks of older images have left."""
         os.environ.setdefault("PYTHONUSERBASE", site.getuserbase())  # the image's packages may be in its own home
-        os.environ["HOME"] = str(home)
-        links = {unquote(each.name): each for each in shared_directory(self.root / "other").iterdir()}
-        for name, target in (dict.fromkeys(_HOMES, home) | links).items():
-            with contextlib.suppress(OSError):  # the image has its own, or the task's user could not have made it
-                (self._system / name).symlink_to(target)
-        self._present = set(self._elsewhere())
-
-    def leave(self) -> None:
-        """Moves what the task has made outside the mounts into the volume."""
-        for path in sorted(set(self._elsewhere()) - self._present):
-            target = self.root / "other" / quote(str(path.relative_to(self._system)), safe="")
-            if path.is_dir() and not path.is_symlink():
-                shutil.copytree(path, target, symlinks=True, dirs_exist_ok=True)
-            elif path.is_file():
-                shutil.copy2(path, target)
-
-    def _elsewhere(self) -> Iterator[Path]:
-        for parent in _PARENTS:
-            if (directory := self._system / parent).is_dir() and not directory.is_symlink():
-                with contextlib.suppress(PermissionError):
-                    yield from (each for each in directory.iterdir() if each.name != _BYTECODE)
+        os.environ["HOME"] = str(shared_directory(self.root / layout.HOME))
+        system = shared_directory(self.root / layout.SYSTEM)
+        with shared_file(self.root / "upgrading") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            for quoted in sorted(system.glob("*%2F*")):
+                if not quoted.is_symlink() and unquote(quoted.name).rpartition("/")[0] in _FORMER_PARENTS:
+                    _unquote(quoted)
 
     def receipt(self, now: float) -> str:
         """Goes into the task's output. A volume that was replaced, or put back to an earlier state, lacks it."""
@@ -120,20 +103,38 @@ def mounted() -> Workspace | None:
 
 
 def prepare() -> None:
-    """Before Airflow is imported, which reads its settings from the project. Raises OSError."""
+    """Call it before Airflow is imported, which reads its settings from the project. Raises OSError."""
     if space := mounted():
-        if removed := space.sweep(time.time()):
-            names = ", ".join(removed[:20]) + ", ..." * (len(removed) > 20)
-            sys.stderr.write(
-                f"note: removed {len(removed)} files that were unused for {layout.KEPT_DAYS} days: {names}\n"
-            )
         space.install_project(os.environ.get(layout.IMAGE_VARIABLE, ""))
         space.enter()
+
+
+def begin_task() -> None:
+    """Call it when the task has its input. Other tasks may have run since `prepare`. Raises OSError."""
+    if (space := mounted()) and (removed := space.sweep(time.time())):
+        names = ", ".join(removed[:20]) + ", ..." * (len(removed) > 20)
+        sys.stderr.write(f"note: removed {len(removed)} files that were unused for {layout.KEPT_DAYS} days: {names}\n")
+    prepare()
+    if os.path.isdir(packages := site.getusersitepackages()):  # an earlier task may have run `pip install`
+        site.addsitedir(packages)
+    importlib.invalidate_caches()
 
 
 def failure(error: OSError) -> str:
     remedy = f"see `cloudlessctl describe volume {layout.VOLUME}`; if it is full, remove files or lend more disk space"
     return f"cannot use the workspace: {error}; {remedy}"
+
+
+def _unquote(quoted: Path) -> None:
+    """Moves an older image's entry to its real path. A link stays for the tasks that still run such an image."""
+    name = unquote(quoted.name)
+    if os.path.lexists(target := quoted.parent / name):
+        kept = f"{layout.SYSTEM}/{quoted.name} in the volume {layout.VOLUME}"
+        sys.stderr.write(f"warning: an older image has its own /{name}, which is {kept}; apply its DAG files again\n")
+        return
+    shared_directory(target.parent)
+    quoted.rename(target)
+    quoted.symlink_to(name)
 
 
 def _day(now: float) -> str:

@@ -9,8 +9,8 @@ from cloudless.dev.bench import Report, sample
 from cloudless.testing.airflow.fabric import dag_fabric
 from cloudless.testing.airflow.server import running_airflow, timed_run
 
-ROUNDS = 3
-BAR = 0.7
+ROUNDS = 5
+BAR = 1.0
 DAG = """
 from airflow.sdk import DAG, task
 

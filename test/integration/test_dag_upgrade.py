@@ -15,7 +15,7 @@ from cloudless.testing import waiting
 from cloudless.testing.airflow.fabric import base_image, require_airflow
 from cloudless.testing.airflow.server import PYTHON
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.last_release import V0_2
+from cloudless.testing.last_release import V0_2, V0_3
 
 pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.timeout(1500)]
 
@@ -56,6 +56,18 @@ def days(fabric, workflow):
     return [re.findall(r"day=([0-9-]{10})", each)[-1] for each in logs]
 
 
+def upgrade(fabric):
+    fabric.programs = Path(sys.executable).parent
+    (name,) = fabric.coordinators()
+    fabric.stop_coordinator(name)
+    fabric.start_coordinator(name)
+    fabric.wait_coordinator(name)
+    fabric.stop(f"agent-{NODE.name}")
+    fabric.start_agent(NODE)
+    until(lambda: fabric.get("nodes")[0]["node"]["device"]["agentVersion"].startswith(__version__))
+    until(fabric.ready_nodes)
+
+
 def test_a_backfill_of_the_wrong_day_is_found_and_repaired_while_an_old_sensor_waits(tmp_path, monkeypatch):
     require_containerd()
     require_airflow()
@@ -70,15 +82,7 @@ def test_a_backfill_of_the_wrong_day_is_found_and_repaired_while_an_old_sensor_w
         fabric.ctl(*BACKFILL)
         assert days(fabric, "sales") == ["2025-03-09"]
 
-        fabric.programs = Path(sys.executable).parent
-        (name,) = fabric.coordinators()
-        fabric.stop_coordinator(name)
-        fabric.start_coordinator(name)
-        fabric.wait_coordinator(name)
-        fabric.stop(f"agent-{NODE.name}")
-        fabric.start_agent(NODE)
-        until(lambda: fabric.get("nodes")[0]["node"]["device"]["agentVersion"].startswith(__version__))
-        until(fabric.ready_nodes)
+        upgrade(fabric)
         assert "apply its file again" in fabric.ctl(*BACKFILL, check=False).stderr
 
         assert "@once starts only a new workflow" in fabric.ctl("apply", "-f", str(dags)).stderr
@@ -90,3 +94,39 @@ def test_a_backfill_of_the_wrong_day_is_found_and_repaired_while_an_old_sensor_w
         until(lambda: runs(fabric, "report")[0]["phase"], lambda phase: phase != "Running")
         assert days(fabric, "report") == ["2025-03-10"]
         assert len(runs(fabric, "setup")) == 1
+
+
+COUNTING = """
+from airflow.providers.standard.operators.bash import BashOperator
+from airflow.sdk import DAG
+
+with DAG("counting"):
+    PLACES = "/data /opt/staging ~/kept"
+    add = BashOperator(task_id="add", bash_command=f"for x in {PLACES}; do mkdir -p $x && echo >>$x/rows; done")
+    add >> BashOperator(task_id="count", bash_command=f"echo rows=$(for x in {PLACES}; do wc -l <$x/rows; done)")
+"""
+
+
+def test_a_workspace_of_release_0_3_keeps_its_files_for_its_old_image_and_for_a_new_one(tmp_path, monkeypatch):
+    require_containerd()
+    require_airflow()
+    monkeypatch.setenv("CLOUDLESS_AIRFLOW_PYTHON", str(PYTHON))
+    monkeypatch.setenv("CLOUDLESS_AIRFLOW_BASE", str(base_image(tmp_path / "base.tar", user="0")))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    (dags := tmp_path / "project/dags").mkdir(parents=True)
+    (dags / "counting.py").write_text(COUNTING)
+
+    def counted():
+        run = fabric.ctl("run", "workflow/counting", "--wait", "-o", "name").stdout.strip()
+        return re.findall(r"rows=(\d.*\d) ", fabric.ctl("logs", run, "count").stdout)[0][:5]
+
+    with running_fabric(tmp_path / "f", tag="tdagws", agents=[NODE], programs=V0_3.programs()) as fabric:
+        fabric.ctl("apply", "-f", str(dags))
+        assert counted() == "1 1 1"
+        upgrade(fabric)
+        assert "ImageOutdated" in fabric.ctl("get", "problems", "-o", "json").stdout
+        fabric.ctl("workflow", "reimport", "counting")
+        assert counted() == "2 2 2"
+        fabric.ctl("apply", "-f", str(dags))
+        assert counted() == "3 3 3"
+        assert "ImageOutdated" not in fabric.ctl("get", "problems", "-o", "json").stdout

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&cloudless/api/v1/workflow_source.proto\x12\x10\x63loudless.api.v1\"Y\n\x0eWorkflowSource\x12\x16\n\x0estale_settings\x18\x01 \x03(\t\x12/\n\x06images\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.WorkflowImage\"V\n\rWorkflowImage\x12\x11\n\treference\x18\x01 \x01(\t\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\x12\n\nlost_nodes\x18\x03 \x03(\t\x12\x0f\n\x07\x61t_risk\x18\x04 \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&cloudless/api/v1/workflow_source.proto\x12\x10\x63loudless.api.v1\"o\n\x0eWorkflowSource\x12\x16\n\x0estale_settings\x18\x01 \x03(\t\x12/\n\x06images\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.WorkflowImage\x12\x14\n\x0c\x63opies_files\x18\x03 \x01(\x08\"V\n\rWorkflowImage\x12\x11\n\treference\x18\x01 \x01(\t\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\x12\n\nlost_nodes\x18\x03 \x03(\t\x12\x0f\n\x07\x61t_risk\x18\x04 \x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,7 +33,7 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.workflow_s
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_WORKFLOWSOURCE']._serialized_start=60
-  _globals['_WORKFLOWSOURCE']._serialized_end=149
-  _globals['_WORKFLOWIMAGE']._serialized_start=151
-  _globals['_WORKFLOWIMAGE']._serialized_end=237
+  _globals['_WORKFLOWSOURCE']._serialized_end=171
+  _globals['_WORKFLOWIMAGE']._serialized_start=173
+  _globals['_WORKFLOWIMAGE']._serialized_end=259
 # @@protoc_insertion_point(module_scope)

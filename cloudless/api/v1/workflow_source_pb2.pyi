@@ -8,12 +8,14 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class WorkflowSource(_message.Message):
-    __slots__ = ("stale_settings", "images")
+    __slots__ = ("stale_settings", "images", "copies_files")
     STALE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
     IMAGES_FIELD_NUMBER: _ClassVar[int]
+    COPIES_FILES_FIELD_NUMBER: _ClassVar[int]
     stale_settings: _containers.RepeatedScalarFieldContainer[str]
     images: _containers.RepeatedCompositeFieldContainer[WorkflowImage]
-    def __init__(self, stale_settings: _Optional[_Iterable[str]] = ..., images: _Optional[_Iterable[_Union[WorkflowImage, _Mapping]]] = ...) -> None: ...
+    copies_files: bool
+    def __init__(self, stale_settings: _Optional[_Iterable[str]] = ..., images: _Optional[_Iterable[_Union[WorkflowImage, _Mapping]]] = ..., copies_files: _Optional[bool] = ...) -> None: ...
 
 class WorkflowImage(_message.Message):
     __slots__ = ("reference", "nodes", "lost_nodes", "at_risk")

@@ -15,6 +15,10 @@ def problems(facts: Facts) -> Iterator[Problem]:
             cause = f"its tasks or schedule may be outdated: {', '.join(stale[:5])} changed after its file was imported"
             step = f"`cloudlessctl workflow reimport {name} -n {namespace}` imports the stored project again"
             yield Problem(Severity.WARNING, "workflow", name, "ImportStale", cause, step, namespace)
+        if pipeline.source.copies_files:
+            cause = "its image is of release 0.3, so a task can miss files that another wrote in a new directory"
+            step = "apply its DAG files again; the workspace keeps its files"
+            yield Problem(Severity.WARNING, "workflow", name, "ImageOutdated", cause, step, namespace)
         for image in (each for each in pipeline.source.images if each.at_risk):
             if image.nodes:
                 cause = f"only node {image.nodes[0]} has its image {image.reference}"

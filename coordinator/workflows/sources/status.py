@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from cloudless.airflow_runtime import layout
 from cloudless.api.v1 import workflow_source_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core import image_copies
@@ -9,6 +10,7 @@ from cloudless.coordinator.workflows.core.records import StoredWorkflow
 from cloudless.core.secret import SecretRecord
 from cloudless.resources.configmap.model import ConfigMap
 from cloudless.resources.workflow.airflow import imports
+from cloudless.workflow.step_jobs import EARLY_VARIABLE
 
 
 class Sources:
@@ -31,16 +33,21 @@ class Sources:
             image_copies.record_of(self._state, namespace, name),
             self._state.table(StoredWorkflow).get((namespace, name)),
         )
+        # Decoding each spec would be slow. Newer tasks that mount the workspace all start early.
+        spec = workflow.spec if workflow else b""
+        found.copies_files = layout.ROOT.encode() in spec and EARLY_VARIABLE.encode() not in spec
         for image, each in record.images.items() if workflow and workflow.version == record.uid else ():
             nodes = image_copies.living(self._state, each.nodes)
             lost = [node for node in each.nodes if node not in nodes and node in self._state.nodes]
             at_risk = len(nodes) < (1 if each.is_alone else 2)
             found.images.add(reference=image, nodes=nodes, lost_nodes=lost, at_risk=at_risk)
-        return found if found.stale_settings or found.images else None
+        return found if found.stale_settings or found.copies_files or found.images else None
 
     def needing_attention(self, namespace: str, name: str) -> pb.WorkflowSource | None:
         found = self.of(namespace, name)
-        return found if found and (found.stale_settings or any(each.at_risk for each in found.images)) else None
+        if found and (found.stale_settings or found.copies_files or any(each.at_risk for each in found.images)):
+            return found
+        return None
 
     def _settings_of(self, namespace: str) -> imports.Settings:
         if namespace not in self._settings:

@@ -44,7 +44,7 @@ def _content(path: Path) -> bytes:
     return data[:4] + b"\1\0\0\0" + data[8:] if path.suffix == ".pyc" else data
 
 
-def base_image(archive: Path, *, with_airflow: bool = True) -> Path:
+def base_image(archive: Path, *, with_airflow: bool = True, user: str = "") -> Path:
     """Stands in for apache/airflow, or for python:3-slim."""
     library = _files(Path(sysconfig.get_path("stdlib")))
     system = [f"/usr/lib/{sysconfig.get_config_var('MULTIARCH')}/{name}" for name in _SYSTEM]
@@ -55,7 +55,8 @@ def base_image(archive: Path, *, with_airflow: bool = True) -> Path:
     members += [Member(name, _content(path), mode=0o755) for name, path in sorted(files.items())]
     members += [symlink("bin/python3", interpreter()), directory("tmp", mode=0o1777)]
     members += [Member("etc/passwd", "root:x:0:0::/tmp:/bin/sh\nairflow:x:50000:0::/tmp:/bin/sh\n")]
-    config = {"Env": ["PATH=/usr/bin:/bin", "PYTHONPATH=/opt/packages"], "User": "50000" if with_airflow else "0"}
+    user = user or ("50000" if with_airflow else "0")
+    config = {"Env": ["PATH=/usr/bin:/bin", "PYTHONPATH=/opt/packages"], "User": user}
     return write_image(archive, "airflow:3", members, config=config)
 
 

@@ -80,17 +80,16 @@ def space(tmp_path):
     return Workspace(tmp_path / "volume")
 
 
-def test_a_directory_outside_the_mounts_reaches_the_next_container(space, tmp_path, monkeypatch):
+def test_the_files_of_older_images_get_their_real_paths_and_stay_visible_to_them(space, monkeypatch, capsys):
     monkeypatch.setattr(os, "environ", dict(os.environ))
-    for name in ("first", "second"):
-        write(tmp_path / name, {"opt/own": name})
-    first = Workspace(space.root, tmp_path / "first")
-    first.enter()
-    write(tmp_path / "first", {"data/raw/a": "1", "opt/data/b": "2"})
-    first.leave()
-    Workspace(space.root, tmp_path / "second").enter()
-    found = [(tmp_path / "second" / name).read_text() for name in ("data/raw/a", "opt/data/b", "opt/own")]
-    assert found == ["1", "2", "second"]
+    stored = {"data/raw/a": "1", "opt%2Fstaging/b": "2", "var%2Flib%2Fmark": "3", "srv%2Fx": "old", "srv/x": "new"}
+    write(system := space.root / layout.SYSTEM, stored | {"a%2Fb": "a task's own name"})
+    for _ in range(2):
+        space.enter()
+        assert [(system / name).read_text() for name in ("opt/staging/b", "var/lib/mark")] == ["2", "3"]
+        assert {name: (system / name).read_text() for name in stored} == stored
+        assert not (system / "a%2Fb").is_symlink()
+        assert "an older image has its own /srv/x" in capsys.readouterr().err
 
 
 def test_unused_temporary_files_expire_with_the_receipts_of_their_time(space):

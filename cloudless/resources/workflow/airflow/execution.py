@@ -8,11 +8,12 @@ from typing import Any, Final
 
 from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, PROJECT, VARIABLES, VARIABLES_PATH, layout
 from cloudless.airflow_runtime.names import step_name
+from cloudless.core.rules.volume import mount_target
 from cloudless.resources.workflow.airflow import identity
 from cloudless.resources.workflow.airflow.assets import Catalog
 from cloudless.resources.workflow.airflow.description import Dag, Findings, Task, duration
 from cloudless.workflow.engine.values import templates
-from cloudless.workflow.step_jobs import UNMASKED_VARIABLE
+from cloudless.workflow.step_jobs import EARLY_VARIABLE, UNMASKED_VARIABLE
 
 ACCOUNTS: Final = {"airflow-viewer": "viewer", "airflow-operator": "operator"}
 _ENVIRONMENT: Final = [
@@ -22,11 +23,20 @@ _ENVIRONMENT: Final = [
     {"secretRef": {"name": CONNECTIONS, "optional": True}, "prefix": "AIRFLOW_CONN_"},
 ]
 _UNMASKED: Final = {"name": UNMASKED_VARIABLE, "value": "exact,length,order,receipt,skip"}  # none has a task's data
+_EARLY: Final = {"name": EARLY_VARIABLE, "value": "true"}  # a task imports Airflow while the previous one runs
 _VOLUME: Final = {"name": VARIABLES, "configMap": {"name": VARIABLES, "optional": True}}
 _MOUNT: Final = {"name": VARIABLES, "mountPath": VARIABLES_PATH, "readOnly": True}
 _OF_CONTAINER: Final = ("resources", "env", "volumeMounts", "securityContext")
 _WORKSPACE: Final = {"name": layout.VOLUME, "persistent": {"name": layout.VOLUME, "startEmpty": True}}
-_SHARED: Final = {layout.ROOT: "", "/tmp": "tmp", "/var/tmp": "var-tmp", PROJECT: f"{layout.PROJECTS}default"}  # noqa: S108
+_SHARED: Final = {
+    layout.ROOT: "",
+    "/tmp": "tmp",  # noqa: S108
+    "/var/tmp": "var-tmp",  # noqa: S108
+    PROJECT: f"{layout.PROJECTS}default",
+    "/": layout.SYSTEM,
+    "/home/airflow": layout.HOME,  # of the official image
+    "/home/astro": layout.HOME,  # of Astronomer's
+}
 _SWITCH: Final = "workspace"
 _REQUESTS: Final = {"cpu": "100m", "memory": "192Mi"}
 _WRITES: Final = re.compile(r"\bVariable\.(set|setdefault|update|delete)\(|\b(task|asset)_state_store\b")
@@ -174,12 +184,12 @@ class Execution:
         container["env"] = _extended(container.get("env"), _UNMASKED)
         volumes, mounts = [_VOLUME], [_MOUNT]
         if _shares_files(task):
-            taken = {str(each.get("mountPath")).rstrip("/") for each in _mappings(container.get("volumeMounts"))}
+            taken = {mount_target(str(each.get("mountPath"))) for each in _mappings(container.get("volumeMounts"))}
             volumes.append(_WORKSPACE)
             for path, part in _SHARED.items():
                 mounts += [{"name": layout.VOLUME, "mountPath": path, "subPath": part}] * (path not in taken)
             version = {"name": layout.IMAGE_VARIABLE, "value": self._image}
-            container["env"] = _extended(container.get("env"), version)
+            container["env"] = _extended(container.get("env"), version, _EARLY)
         container["volumeMounts"] = _extended(container.get("volumeMounts"), *mounts)
         role = "operator" if self._writes or "TriggerDagRunOperator" in task.classes else "viewer"
         stated = {key: value for key, value in task.job.items() if key not in (*_OF_CONTAINER, _SWITCH)}

@@ -15,17 +15,20 @@ from cloudless.airflow_runtime import PACKAGE, layout
 from cloudless.api import rpc
 from cloudless.api.v1 import airflow_pb2, configmap_pb2, quota_pb2, volume_pb2, workflow_pb2
 from cloudless.core.quick import replace
-from cloudless.core.spec import WorkloadSpec
+from cloudless.core.rules.volume import root_mount
+from cloudless.core.spec import VolumeMount, WorkloadSpec
+from cloudless.core.spec_schema import ROOT_VOLUME_SCHEMA
 from cloudless.ctl.app import App
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.node.resource import NODE
-from cloudless.errors import InvalidArgument, NotFound, PermissionDenied
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.resources.document import Document
 from cloudless.resources.quota.model import MEMORY_LIMITS
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowStep
 from cloudless.wording import listed
+from cloudless.workflow.step_jobs import EARLY_VARIABLE
 
 _SETTINGS: Final = "airflow"
 _TURN_ON: Final = (
@@ -42,6 +45,9 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
     setting, sharing = _setting(app), list(filter(_mounts, dags))
     can_share = sharing and setting != "off" and (exists or _can_be_made(app))
     directories = _directories(app, sharing, is_asked=setting == "on") if can_share else {}
+    jobs = (step.job for each in dags if each.key in directories for step in each.spec.steps if step.job)
+    if any(root_mount(job.containers[0]) for job in jobs):
+        _require_newer_node(app)
     if exists and (leaving := [x.metadata.name for x in dags if x.key not in directories and _has_files(app, x)]):
         app.note(
             f"warning: the tasks of {listed(leaving)} no longer mount volume/{layout.VOLUME}, which has their files "
@@ -57,6 +63,23 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
 
     added = [Source("Airflow's tasks", json.dumps(_VOLUME))] if directories and not exists else []
     return dataclasses.replace(parsed, rest=(*parse(added, namespace=app.namespace).rest, *map(fitted, parsed.rest)))
+
+
+def for_older_image(parsed: Parsed) -> Parsed:
+    """Returns the DAGs with the jobs that the runtime in an image of release 0.3 expects."""
+
+    def older(job: WorkloadSpec) -> WorkloadSpec:
+        task, *others = job.containers
+        mounts = tuple(each for each in task.volume_mounts if not _needs_root_volume(each))
+        env = tuple(each for each in task.env if each.name != EARLY_VARIABLE)
+        return replace(job, containers=(replace(task, volume_mounts=mounts, env=env), *others))
+
+    rest = (_with_jobs(each, older) if isinstance(each, WorkflowManifest) else each for each in parsed.rest)
+    return dataclasses.replace(parsed, rest=tuple(rest))
+
+
+def _needs_root_volume(mount: VolumeMount) -> bool:
+    return mount.name == layout.VOLUME and mount.sub_path in (layout.SYSTEM, layout.HOME)
 
 
 def _has_files(app: App, dag: WorkflowManifest) -> bool:
@@ -129,6 +152,25 @@ def _can_be_made(app: App) -> bool:
             )
             return False
     return True
+
+
+def _require_newer_node(app: App) -> None:
+    """Raises FailedPrecondition (UpgradeNotFinished) if no node that may hold the workspace can mount it at /. The
+    stored DAGs would otherwise be replaced by ones whose tasks never start."""
+    try:
+        nodes = [view.node for view in NODE.items(app, Query())[0] if view.node.device.owner.volume_bytes]
+    except PermissionDenied:
+        return
+    with contextlib.suppress(NotFound):
+        request = volume_pb2.GetVolumeRequest(namespace=app.namespace, name=layout.VOLUME)
+        if holder := rpc.GetVolume(app.client, request).volume.status.node_id:
+            nodes = [node for node in nodes if node.id == holder]
+    if nodes and all(node.device.spec_schema < ROOT_VOLUME_SCHEMA for node in nodes):
+        raise FailedPrecondition(
+            f"the agent of node {nodes[0].id} is too old to give these tasks their shared files; nothing was changed",
+            reason="UpgradeNotFinished",
+            remedy="run `cloudlessctl upgrade`, and apply the files again",
+        )
 
 
 def _needs_limits(app: App) -> bool:
