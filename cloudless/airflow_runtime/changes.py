@@ -29,7 +29,7 @@ _NO_DATABASE = "tasks cannot use Airflow's database"
 # The defaults for catchup and for a missing schedule, and `sla`, are reported by the compiler, which knows the DAG.
 CHANGES = (
     Change(ALWAYS, r"\b(?:schedule_interval|concurrency|fail_stop|default_view|orientation|timetable) *="),
-    Change(ALWAYS, r"\b(?:provide_context|task_concurrency|use_task_execution_day|apply_defaults)\b"),
+    Change(ALWAYS, r"\b(?:provide_context|task_concurrency|use_task_execution_day|apply_defaults|get_pandas_df)\b"),
     Change(ALWAYS, r"""trigger_rule\W+(?:dummy|none_failed_or_skipped)\b|\.(?:DUMMY|NONE_FAILED_OR_SKIPPED)\b"""),
     Change(ALWAYS, rf"\b(?:{_OLD_KEYS}|triggering_dataset_events|external_trigger)\b"),
     Change(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-import importlib
+import importlib.util
 import os
 from datetime import timedelta
 from typing import Any
@@ -19,13 +19,17 @@ from . import old_names, old_sqlalchemy, old_xcoms, timetables
 from .environment import WRITTEN_FOR
 
 _OF_TASKS = {"task_concurrency": "max_active_tis_per_dag", "xcom_push": "do_xcom_push"}
+_OF_WEB_UI = ("default_view", "orientation", "full_filepath")
 _RULES = {"dummy": "always", "none_failed_or_skipped": "none_failed_min_one_success"}
 
 
 def install() -> None:
     version = os.environ.get(WRITTEN_FOR, "")
-    adapters = dict.fromkeys(("airflow.task.trigger_rule", "airflow.sdk.api.datamodels._generated"), _add_rules)
-    old_names.install(adapters | ({"sqlalchemy": old_sqlalchemy.adapt} if version else {}))
+    adapters: dict[str, Any] = {"airflow.task.trigger_rule": _add_rules, DagRun.__module__: _add_rules}
+    adapters["airflow.providers.common.sql.hooks.sql"] = _add_frames
+    if version:
+        adapters |= {"sqlalchemy": old_sqlalchemy.adapt, "airflow.providers.postgres.hooks.postgres": _adapt_postgres}
+    old_names.install(adapters)
     if version:
         old_xcoms.install(version)
     _add_attributes()
@@ -33,14 +37,13 @@ def install() -> None:
 
     @functools.wraps(dag_init)
     def init_dag(dag: Any, *args: Any, **kwargs: Any) -> None:
+        kwargs |= zip(("description", "schedule_interval"), args[1:], strict=False)
         has_intervals = "schedule_interval" in kwargs
         renamed = {"schedule_interval": "schedule", "timetable": "schedule", "concurrency": "max_active_tasks"}
         renamed["fail_stop"] = "fail_fast"
-        kept = {
-            renamed.get(key, key): each for key, each in kwargs.items() if key not in ("default_view", "orientation")
-        }
+        kept = {renamed.get(key, key): each for key, each in kwargs.items() if key not in _OF_WEB_UI}
         # Airflow 2 ran such a DAG daily. It keeps the data intervals of that, but no run starts unasked.
-        dag_init(dag, *args, **kept)
+        dag_init(dag, *args[:1], **kept)
         if version and "schedule" not in kept:
             dag.timetable = DeltaDataIntervalTimetable(timedelta(days=1))
         # The logical date was the start of the interval that has just ended.
@@ -69,6 +72,25 @@ def _add_rules(module: Any) -> None:
     rules._missing_ = lambda name: rules(_RULES[name]) if name in _RULES else None
     for old, new in _RULES.items():
         setattr(rules, old.upper(), rules(new))
+
+
+def _add_frames(module: Any) -> None:
+    hook = module.DbApiHook
+    hook.get_pandas_df = lambda own, *args, **kwargs: own.get_df(*args, **kwargs)
+    hook.get_pandas_df_by_chunks = lambda own, *args, **kwargs: own.get_df_by_chunks(*args, **kwargs)
+
+
+def _adapt_postgres(module: Any) -> None:
+    """Under Airflow 2, the hook gave connections of psycopg2, and took the name of the database as `schema`."""
+    module.USE_PSYCOPG3 = module.USE_PSYCOPG3 and importlib.util.find_spec("psycopg2") is None
+    init = module.PostgresHook.__init__
+
+    @functools.wraps(init)
+    def init_hook(hook: Any, *args: Any, **kwargs: Any) -> None:
+        init(hook, *args, **kwargs)
+        hook.database = hook.database or kwargs.get("schema")
+
+    module.PostgresHook.__init__ = init_hook
 
 
 def _add_attributes() -> None:

@@ -29,10 +29,10 @@ def terms_of(app: App, bundle: Bundle) -> Terms | None:
         return None
     recorded = [each for workflow in workflows if (each := _recorded(workflow))]
     assumed = next((each.assumed for each in recorded), "")
-    if app.environment.get(ALL_FILES, "") not in ("", "0", "false") or any(each.kept is None for each in recorded):
-        return Terms(assumed=assumed)
-    kept = {name for each in recorded for name in each.kept or ()} if recorded else _in_images(app, workflows)
-    return Terms(kept=tuple(sorted(kept)), assumed=assumed)
+    kept = {name for each in recorded for name in each.kept} if recorded else _in_images(app, workflows)
+    is_asked = app.environment.get(ALL_FILES, "") not in ("", "0", "false")
+    is_limited = not is_asked and all(each.is_limited for each in recorded)
+    return Terms(kept=tuple(sorted(kept)), is_limited=is_limited, assumed=assumed)
 
 
 def _workflows(app: App, bundle: Bundle) -> list[Any]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -28,7 +28,8 @@ class Terms(msgspec.Struct, frozen=True):
     """What the first `apply` of a project has settled, and later ones keep. It is stored with each workflow."""
 
     version: int = 1
-    kept: tuple[str, ...] | None = None  # the top-level entries that an earlier release took; None: it gets all
+    kept: tuple[str, ...] = ()  # the top-level entries that an earlier release took, which stay as they are
+    is_limited: bool = False  # it gets no others
     assumed: str = ""  # the version of Airflow, if the project states none
 
 
@@ -53,7 +54,8 @@ class Bundle:
     def contents(self) -> Contents:
         """Raises InvalidArgument."""
         if self.whole and not is_shared(self.root):
-            return project.of_project(self.root, self.dag_files, self.setup, (self.earlier or Terms()).kept)
+            terms = self.earlier or Terms()
+            return project.of_project(self.root, self.dag_files, self.setup, terms.kept, is_limited=terms.is_limited)
         return project.of_files(self.root, self.dag_files)
 
     def code(self) -> dict[str, Path]:
@@ -68,9 +70,12 @@ class Bundle:
 
     @cached_property
     def profiles(self) -> dbt.Profiles:
-        """A project that keeps its files also keeps its profiles as they are, because its tasks may have no secret."""
-        found = dbt.profiles_in(self.code())
-        return dbt.Profiles(found.packages) if self.earlier and self.earlier.kept is not None else found
+        """Profiles that an earlier release took keep their passwords, because their tasks may have no secret."""
+        terms = self.earlier or Terms()
+        new = {
+            name: x for name, x in self.code().items() if not terms.is_limited and name.split("/")[0] not in terms.kept
+        }
+        return replace(dbt.profiles_in(new), packages=dbt.profiles_in(self.code()).packages)
 
     def confidential(self) -> dict[str, dict[str, Stated]]:
         """The settings for the fabric's secrets, by secret and key."""

@@ -60,15 +60,18 @@ def of_files(root: Path, dag_files: Sequence[Path]) -> Contents:
     return _checked(found, root)
 
 
-def of_project(dags: Path, dag_files: Sequence[Path], setup: Setup, kept: Collection[str] | None) -> Contents:
-    """`kept` limits the entries beside those that the project gives to Airflow. Raises InvalidArgument."""
+def of_project(
+    dags: Path, dag_files: Sequence[Path], setup: Setup, kept: Collection[str], *, is_limited: bool
+) -> Contents:
+    """`kept` are the entries that an earlier release took. With `is_limited`, only the usual directories and those that
+    the project states are added to them. Raises InvalidArgument."""
     project = _Project(dags, setup)
     project.add(DAGS, dags, anywhere=True)
     for name in _ALWAYS if dags.name == DAGS else ():
         project.add(name, dags.parent / name, anywhere=True)
     project.add_stated()
     if (dags.name == DAGS or setup.files) and not is_shared(dags.parent) and setup.base != dags:
-        project.add_rest(kept)
+        project.add_rest(kept, is_limited=is_limited)
     found = project.found
     for path in dag_files:  # as Airflow, which runs a generated file too
         if (name := f"{DAGS}/{path.relative_to(dags).as_posix()}") not in found.files:
@@ -163,25 +166,26 @@ class _Project:
             return self.found.links.setdefault(target, MOUNTS + target)
         return None
 
-    def add_rest(self, kept: Collection[str] | None) -> None:
+    def add_rest(self, kept: Collection[str], *, is_limited: bool) -> None:
         """Adds the entries beside dags/, and those of the directories above it that belong to the project."""
         setup, home, found = self._setup, self._dags.parent, self.found
         outer = [setup.base] if setup.base in home.parents else []
         is_repository = any((self._limit / name).exists() for name in (".git", ".gitignore"))
         # A repository with several directories of DAG files has several projects.
         is_whole = is_repository and list(self._limit.glob(f"[!.]*/{DAGS}")) == [self._dags]
-        if is_whole or (kept is not None and self._limit in home.parents[:2]):
-            outer.append(self._limit)
+        outer += [self._limit] if is_whole else []
+        every = [each for directory in dict.fromkeys((home, *outer)) for each in entries(directory)]
+        every += [each for each in entries(self._limit) if each.name in kept]
         taken = {name.partition("/")[0] for name in (*found.files, *found.directories)}
-        placed = {*setup.mounts.values(), *setup.copies.values()} if kept is None else set()
+        placed = {*setup.mounts.values(), *setup.copies.values()}
         is_marked = setup.files or home.name == "airflow" or "airflow" in text_of(home / "requirements.txt")
-        for path in (each for directory in dict.fromkeys((home, *outer)) for each in entries(directory)):
-            if path.name in taken or path in placed or self._dags.is_relative_to(path):
+        for path in every:
+            if path.name in taken or (path in placed and path.name not in kept) or self._dags.is_relative_to(path):
                 continue
             is_asked = any(each.is_relative_to(path) for each in self._exclusions.asked)
             is_usual = is_marked and path.parent == home and path.name in _USUAL and path not in setup.foreign
-            if kept is None or path.name in kept or path in self._exclusions.asked or (is_usual and _is_small(path)):
-                self.add(path.name, path, wary=kept is None)
+            if not is_limited or path.name in kept or path in self._exclusions.asked or (is_usual and _is_small(path)):
+                self.add(path.name, path, wary=not is_limited and path.name not in kept)
             elif is_asked:
                 for each in sorted(each for each in self._exclusions.asked if each.is_relative_to(path)):
                     self.add(each.relative_to(path.parent).as_posix(), each)

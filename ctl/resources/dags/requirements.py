@@ -34,6 +34,7 @@ _OF_AIRFLOW: Final = re.compile(
     r"apache-airflow-.*|astronomer-.*|opentelemetry-.*|pydantic(-core)?|sqlalchemy|pendulum|alembic|attrs|croniter|httpx"
     r"|cryptography|jinja2|markupsafe|packaging|pluggy|protobuf|psutil|pyyaml|requests|rich|structlog|tenacity|grpcio"
     r"|typing-extensions|python-dateutil|jsonschema|fsspec|fastapi|starlette|uvicorn|pyjwt|sqlparse|click|anyio"
+    r"|psycopg2-binary"
 )
 
 
@@ -61,7 +62,8 @@ _OLDEST: Final = {"pandas": "1.5.3", "numpy": "1.24.4"}  # of the last series th
 # For each minor version of Python, the first releases that have wheels for it.
 _FIRST_WHEELS: Final[dict[int, dict[str, tuple[int, ...]]]] = {
     11: {"pandas": (1, 5, 1), "numpy": (1, 23, 2)},
-    12: {"pandas": (2, 1, 1), "numpy": (1, 26), "dbt-core": (1, 7)},
+    12: {"pandas": (2, 1, 1), "numpy": (1, 26), "dbt-core": (1, 7), "psycopg2-binary": (2, 9, 9)}
+    | {"scikit-learn": (1, 3, 1), "scipy": (1, 11, 2), "pyarrow": (14,), "matplotlib": (3, 7, 3), "duckdb": (0, 10)},
     13: {"pandas": (2, 2, 3), "numpy": (2, 1), "dbt-core": (1, 10), "psycopg2-binary": (2, 9, 10)},
     14: {"pandas": (2, 3, 3), "numpy": (2, 3, 2), "dbt-core": (1, 12), "psycopg2-binary": (2, 9, 11)},
 }
@@ -132,8 +134,9 @@ def _as_released(lines: list[str], version: str, named_python: int) -> tuple[lis
         limits["pyarrow"] = "<18"  # its later releases fail on import then
     lines = [line + limits.get(line, "") for line in lines if line != "sqlalchemy" or release]
     python = max(11, min(named_python or (release.python if release else sys.version_info[1]), PYTHON_MAX[1]))
-    while python > 11 and any(_numbers(pins.get(x, "99")) < first for x, first in _FIRST_WHEELS[python].items()):
-        python -= 1
+    for each, firsts in _FIRST_WHEELS.items():
+        if any(_numbers(pins.get(name, "99")) < first for name, first in firsts.items()):
+            python = max(11, min(python, each - 1))
     if named_python not in (0, python):
         differences.append(f"Python 3.{python} instead of 3.{named_python}")
     if "sqlalchemy" in names and version[:1] in ("1", "2"):
@@ -185,7 +188,7 @@ def _bundled(text: str) -> set[str]:
     found = {f"apache-airflow-providers-{name.replace('.', '-')}" for name in used}
     found |= {"pandas"} if re.search(r"\.get_(pandas_)?df\(", text) else set()
     found |= {package for name, package in _MODULES.items() if re.search(rf"^{name}\b", modules, re.M)}
-    found |= {"sqlalchemy"} if "get_sqlalchemy_engine" in text else set()
+    found |= {"sqlalchemy"} if "get_sqlalchemy_engine" in text or "postgres" in used else set()
     found |= {"psycopg2-binary"} if "sqlalchemy" in found and "postgresql" in text else set()
     return found | ({"pyarrow"} if "pandas" in found else set())  # Airflow stores a DataFrame in an XCom as Parquet
 

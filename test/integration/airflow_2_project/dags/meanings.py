@@ -78,7 +78,12 @@ with DAG("meanings_of_2", start_date=datetime(2026, 1, 1), schedule_interval="0 
     pulling >> PythonOperator(task_id="context", python_callable=context)
     pulling >> PythonOperator(task_id="database", python_callable=database)
 
-with DAG("implicit_of_2", default_args={"start_date": "2026-01-01", "trigger_rule": TriggerRule.DUMMY}, catchup=False):
+with DAG(
+    "implicit_of_2",
+    "It has no schedule.",
+    default_args={"start_date": "2026-01-01", "trigger_rule": TriggerRule.DUMMY},
+    catchup=False,
+):
     PythonOperator(
         task_id="interval",
         python_callable=lambda *given: list(given),

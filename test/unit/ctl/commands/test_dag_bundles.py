@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from cloudless.ctl.resources.dags import interpreter, stated_settings, summary
+from cloudless.ctl.resources.dags import earlier, interpreter, stated_settings, summary
 from cloudless.ctl.resources.dags.files import Terms, divide
 from cloudless.ctl.resources.dags.requirements import installed
 from cloudless.errors import FailedPrecondition
@@ -158,7 +158,7 @@ def test_a_dockerfile_brings_its_copies_and_packages(tmp_path):
     text += "RUN pip install -U pip && \\\n  pip install -r /reqs.txt 'rich<11' tqdm==4.1"
     bundle = project(tmp_path, {"dags/a.py": DAG, "Dockerfile": text, "etl/x.py": "", "reqs.txt": "psycopg2==2.9"})
     assert set(bundle.code()) == {"dags/a.py", "jobs/x.py"}
-    assert bundle.requirements()[1:] == ["psycopg2-binary==2.9", "rich", "tqdm==4.1"]
+    assert bundle.requirements()[1:] == ["psycopg2-binary", "rich", "tqdm==4.1"]
 
 
 REPOSITORY = dict.fromkeys((".git/HEAD", "airflow/seeds/a.csv", "common/x.py", "dbt/models/a.sql"), "")
@@ -228,10 +228,17 @@ def test_a_virtual_environment_of_the_dockerfile_leads_to_the_images_packages(tm
     assert "exec dbt" in bundle.contents.texts["dbt_venv/bin/dbt"]
 
 
+def test_asking_for_all_files_takes_none_away(tmp_path):
+    files = dict.fromkeys(("config/db.yaml", "deploy/db.yaml", "config/profiles.yml"), "password: heron-12")
+    bundle = replace(project(tmp_path, files | {"dags/a.py": DAG}), earlier=Terms(kept=("dags", "config")))
+    assert set(bundle.code()) == {"dags/a.py", "config/db.yaml", "config/profiles.yml"}
+    assert bundle.profiles.texts == {}
+
+
 def test_a_project_that_was_applied_before_keeps_its_files(tmp_path):
     files = dict.fromkeys(("seeds/a.csv", "sql/new.sql", "hr/pay.csv", "web/a.js", "web/b.js"), "")
     files |= {"dags/a.py": DAG, "requirements.txt": "apache-airflow", ".dockerignore": "!web/a.js"}
-    bundle = replace(project(tmp_path, files), earlier=Terms(kept=("dags", "seeds")))
+    bundle = replace(project(tmp_path, files), earlier=Terms(kept=("dags", "seeds"), is_limited=True))
     assert set(bundle.code()) == {"dags/a.py", "seeds/a.csv", "sql/new.sql", "web/a.js"}
     assert "not get hr/, requirements.txt. Apply it once with CLOUDLESS_AIRFLOW_ALL_FILES=1" in "".join(
         summary.notes(bundle, {})
@@ -381,16 +388,28 @@ def test_a_failed_installation_drops_only_the_pins_that_it_names():
 
 
 @pytest.mark.parametrize(
-    ("code", "earlier", "version"),
+    ("code", "terms", "version"),
     [
         ("DAG('a', schedule_interval=None)", None, "2"),
         ("from airflow.operators.python import PythonOperator", None, "2"),
-        ("from airflow.operators.python import PythonOperator", Terms(kept=()), ""),
+        ("from airflow.operators.python import PythonOperator", Terms(is_limited=True), ""),
         ("from airflow.sdk import task\nfrom airflow.operators.bash import BashOperator", None, ""),
         ("from airflow.sdk import task", Terms(assumed="2"), "2"),
     ],
 )
-def test_a_new_project_without_a_version_is_taken_for_that_of_its_code(tmp_path, code, earlier, version):
-    bundle = replace(project(tmp_path, {"dags/a.py": DAG + code}), earlier=earlier)
+def test_a_new_project_without_a_version_is_taken_for_that_of_its_code(tmp_path, code, terms, version):
+    bundle = replace(project(tmp_path, {"dags/a.py": DAG + code}), earlier=terms)
     assert bundle.packages.version == version
     assert ("names no version" in "".join(summary.notes(bundle, {}))) == bool(version)
+
+
+@pytest.mark.parametrize(
+    ("stored", "terms"),
+    [
+        ('{"version":1,"kept":["dags","sql"],"is_limited":true,"assumed":"2"}', Terms(1, ("dags", "sql"), True, "2")),
+        ('{"version":2,"is_limited":false}', None),
+        ("", None),
+    ],
+)
+def test_stored_terms_are_read_or_count_as_those_of_an_earlier_release(stored, terms):
+    assert earlier._recorded(Mock(metadata=Mock(annotations={earlier.ANNOTATION: stored}))) == terms
