@@ -25,6 +25,7 @@ _UNANSWERED = frozenset(
     ("TaskState", "RetryTask", "DeferTask", "RescheduleTask", "MaskSecret", "SetRenderedFields", "SetRenderedMapIndex")
 )
 _CONNECTION = "AIRFLOW_CONN_"
+_SET_AT_IMPORT: dict[str, str] = {}  # variables are not stored then, because each task imports its file again
 _OF_AIRFLOW_2 = {  # the connections that its database had from the start, and that need no server
     "fs_default": '{"conn_type": "fs", "extra": {"path": "/"}}',
     "sqlite_default": '{"conn_type": "sqlite", "host": "/tmp/sqlite_default.db"}',
@@ -51,9 +52,12 @@ class Settings:
         raise NotImplementedError(f"Airflow's request {type(request).__name__} is not supported here")
 
     def get_variable(self, request: Any) -> Any:
-        if (value := self.variables.get(request.key)) is None:
+        if (value := _SET_AT_IMPORT.get(request.key, self.variables.get(request.key))) is None:
             return comms.ErrorResponse(error=ErrorType.VARIABLE_NOT_FOUND)
         return comms.VariableResult(key=request.key, value=value)
+
+    def put_variable(self, request: Any) -> None:
+        _SET_AT_IMPORT[request.key] = request.value or ""
 
     def get_variable_keys(self, request: Any) -> Any:
         keys = [name for name in self.variables.names() if name.startswith(request.prefix or "")]
@@ -231,8 +235,10 @@ class Supervisor(Settings):
     get_asset_by_name = get_asset_by_uri = _asset
 
     def put_variable(self, request: Any) -> None:
+        _SET_AT_IMPORT.pop(request.key, None)
         self.variables.put(request.key, request.value or "")
 
     def delete_variable(self, request: Any) -> Any:
+        _SET_AT_IMPORT.pop(request.key, None)
         self.variables.put(request.key, None)
         return comms.OKResponse(ok=True)

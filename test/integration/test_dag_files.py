@@ -72,7 +72,8 @@ def test_an_asset_starts_a_dag_whose_sensor_fails_and_calls_back(running):
     found = result(api, "audit", ended(running, "audit"))
     states = {name: each["state"] for name, each in found["tasks"].items()}
     assert (found["state"], states) == ("failed", {"check[-1]": "failed", "clean[-1]": "success"})
-    assert "told of totals of report.large" in fabric.ctl("logs", "run/2", "check").stdout
+    first = min(int(each["id"]) for each in fabric.get("runs") if each["workflow"] == "audit")
+    assert "told of totals of report.large" in fabric.ctl("logs", f"run/{first}", "check").stdout
     assert api.get("/variables/failed_task").json()["value"] == "check"
 
 

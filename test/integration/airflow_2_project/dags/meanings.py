@@ -8,11 +8,13 @@ import airflow
 from airflow import DAG, configuration
 from airflow.decorators import task
 from airflow.hooks.base import BaseHook
+from airflow.models import Variable
 from airflow.operators.dummy_operator import DummyOperator
 from airflow.operators.python_operator import PythonOperator
 from airflow.utils.trigger_rule import TriggerRule
 
 DAYS = ("ds", "next_ds", "prev_ds", "yesterday_ds", "tomorrow_ds_nodash", "ts", "test_mode")
+Variable.set("set_at_import", "north")
 
 
 def push(value, ti, **_):
@@ -40,9 +42,10 @@ def context(execution_date, dag_run, ti, conf, **rest):
         "dates": [each.isoformat() for each in (execution_date, dag_run.execution_date, ti.execution_date)],
         "interval": [rest[f"data_interval_{end}"].isoformat() for end in ("start", "end")],
         "previous": bool(rest["prev_execution_date_success"]),
-        "events": dict(rest["triggering_dataset_events"]),
+        "has events": "triggering_dataset_events" in rest,
         "is external": dag_run.external_trigger,
         "settings": [each.get("core", "default_timezone") for each in (conf, configuration, configuration.conf)],
+        "variable": Variable.get("set_at_import"),
         "files": BaseHook.get_connection("fs_default").extra_dejson,
     }
 
