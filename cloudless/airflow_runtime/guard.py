@@ -8,6 +8,7 @@ import mmap
 import os
 import signal
 import sys
+import threading
 import traceback
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +17,7 @@ from typing import NamedTuple
 LOADING, EXECUTING, CALLING_BACK, DONE = range(4)
 _OOM_COUNTS = ("/sys/fs/cgroup/memory.events", "/sys/fs/cgroup/memory/memory.oom_control")
 _MORE_MEMORY = 'give it more with executor_config={"cloudless": {"resources": {"requests": {"memory": "4Gi"}}}}'
+_EXIT_S = 30.0  # for the exit handlers of a task that has its result
 _FORWARDED = (signal.SIGTERM, signal.SIGINT)
 
 
@@ -64,18 +66,27 @@ def guarded(work: Callable[[Callable[[int], None]], int], *, timeout_s: float = 
 def _run(work: Callable[[Callable[[int], None]], int], stage: mmap.mmap) -> None:
     """Does not return. As under Airflow, the interpreter is not finalized, which would also take long."""
     status, own = 1, os.getpid()
-    try:
-        status = work(lambda reached: stage.__setitem__(0, reached))
-        atexit._run_exitfuncs()
-    except BaseException:
-        traceback.print_exc()
-    finally:
-        with contextlib.suppress(OSError, ValueError):
+
+    def leave(*_: object) -> None:
+        with contextlib.suppress(OSError, ValueError, RuntimeError):
             sys.stdout.flush()
             sys.stderr.flush()
         if os.getpid() == own:
             stage[0] = DONE
         os._exit(status)
+
+    try:
+        status = work(lambda reached: stage.__setitem__(0, reached))
+        signal.signal(signal.SIGALRM, leave)
+        signal.setitimer(signal.ITIMER_REAL, _EXIT_S)
+        # These stop the pools of worker processes, for which an exit handler of multiprocessing would wait.
+        for stop in reversed(threading._threading_atexits):  # type: ignore[attr-defined]
+            stop()
+        atexit._run_exitfuncs()
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        leave()
 
 
 def _cause(status: int, *, was_short: bool) -> tuple[str, str]:

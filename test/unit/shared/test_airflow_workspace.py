@@ -150,6 +150,7 @@ def test_a_reference_names_nothing_but_an_xcom():
 
 GUARDED = """
 import json, os, signal, time
+from concurrent.futures import ProcessPoolExecutor
 from cloudless.airflow_runtime import guard
 def work(reach):
     reach(guard.EXECUTING)
@@ -163,6 +164,9 @@ print(json.dumps(guard.guarded(work, timeout_s={})))
     [
         ("return 3", 0, 3),
         ("raise ValueError", 0, 1),
+        # Workers that stay for reuse, as with scikit-learn's n_jobs, and an exit handler that never ends.
+        ("guard._EXIT_S = 3600; guard.pool = ProcessPoolExecutor(1); return guard.pool.submit(abs, -4).result()", 0, 4),
+        ("guard._EXIT_S = 0.1; guard.atexit.register(time.sleep, 3600); return 5", 0, 5),
         ("os._exit(0)", 0, "TaskExited"),
         ("os.kill(os.getpid(), signal.SIGKILL)", 0, "TaskKilled"),
         ("time.sleep(3600)", 0.1, "Timeout"),
