@@ -29,6 +29,7 @@ def install() -> None:
     adapters["airflow.providers.common.sql.hooks.sql"] = _add_frames
     if version:
         adapters |= {"sqlalchemy": old_sqlalchemy.adapt, "airflow.providers.postgres.hooks.postgres": _adapt_postgres}
+        adapters["airflow.sdk.bases.skipmixin"] = _adapt_skipping
     old_names.install(adapters)
     if version:
         old_xcoms.install(version)
@@ -91,6 +92,16 @@ def _adapt_postgres(module: Any) -> None:
         hook.database = hook.database or kwargs.get("schema")
 
     module.PostgresHook.__init__ = init_hook
+
+
+def _adapt_skipping(module: Any) -> None:
+    """Under Airflow 2, a task went on after it had skipped others, so the choice of a branch became its XCom."""
+
+    def skip(tasks: Any, map_index: int | None) -> None:
+        if tasks and map_index == -1:
+            task_runner.SUPERVISOR_COMMS.send(comms.SkipDownstreamTasks(tasks=tasks))
+
+    module.SkipMixin._set_state_to_skipped = staticmethod(skip)
 
 
 def _add_attributes() -> None:

@@ -185,7 +185,8 @@ class Supervisor(Settings):
         self.output["xcom"].pop(request.key, None)
 
     def skip_downstream_tasks(self, request: Any) -> None:
-        self.output["skip"] = sorted(step_name(each if isinstance(each, str) else each[0]) for each in request.tasks)
+        steps = (step_name(each if isinstance(each, str) else each[0]) for each in request.tasks)
+        self.output["skip"] = sorted({*self.output.get("skip", ()), *steps})
 
     def succeed_task(self, request: Any) -> None:
         stated = request.outlet_events or []

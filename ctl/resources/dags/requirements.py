@@ -57,6 +57,7 @@ _RELEASES: Final = {
     (3, 1): _Release(12, "2.3.3", "2.4.2"),
     (3, 2): _Release(13, "2.3.3", "2.4.6"),
 }
+_LAST_OF_2: Final = "2.11.2"
 _UNTIL: Final = (3, 3)
 _OLDEST: Final = {"pandas": "1.5.3", "numpy": "1.24.4"}  # of the last series that has wheels for Python 3.11
 # For each minor version of Python, the first releases that have wheels for it.
@@ -88,6 +89,8 @@ def requirements_of(
     airflows = [found for line in lines if (found := _AIRFLOW.fullmatch(line))]
     versions = [found[1] for each in airflows if (found := re.match(r"(?:==|~=) *(\d[\d.]*\d)", each[2] or ""))]
     versions += [found[1] for line in lines if (found := _CONSTRAINTS.fullmatch(line))]
+    # pip would choose the last release of Airflow 2.
+    versions += [_LAST_OF_2 for each in airflows if re.search(r"< *3(\.0)*(?![\d.])", each[2] or "")]
     version = next(filter(None, (*versions, setup.version, assumed)), AIRFLOW_VERSION)
     version = "" if version == AIRFLOW_VERSION else version
     lines = [x for x in lines if not _AIRFLOW.fullmatch(x) and not (version and _CONSTRAINTS.fullmatch(x))]
@@ -109,10 +112,24 @@ def _numbers(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d{1,9}", version)))
 
 
+def _allows(line: str, release: _Release) -> bool:
+    """Whether the line asks for pandas or NumPy in a range that contains the release's version."""
+    from packaging.requirements import InvalidRequirement, Requirement  # slow to import
+
+    try:
+        wanted = Requirement(line)
+    except InvalidRequirement:
+        return False
+    version = {"pandas": release.pandas, "numpy": release.numpy}.get(_name(line))
+    return version is not None and not (wanted.extras or wanted.url) and version in wanted.specifier
+
+
 def _as_released(lines: list[str], version: str, named_python: int) -> tuple[list[str], int, tuple[str, ...]]:
     """Returns the lines with the versions of the release, a Python that has wheels of them, and what differs."""
     minor = (*_numbers(version), 99)[:2]
     release = next((each for first, each in reversed(_RELEASES.items()) if version and first <= minor < _UNTIL), None)
+    if release:  # its image has both, and pip keeps a package that satisfies a requirement
+        lines = [_name(line) if _allows(line, release) else line for line in lines]
     pins = {_name(x): found[1] for x in lines if (found := re.fullmatch(r"[\w.-]+ *== *([\d.]+)", x))}
     names = set(map(_name, lines))
     # A project that chooses one of the two has chosen a pair that the release does not have.

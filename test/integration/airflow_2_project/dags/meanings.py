@@ -10,7 +10,7 @@ from airflow.decorators import task
 from airflow.hooks.base import BaseHook
 from airflow.models import Variable
 from airflow.operators.dummy_operator import DummyOperator
-from airflow.operators.python_operator import PythonOperator
+from airflow.operators.python_operator import BranchPythonOperator, PythonOperator, ShortCircuitOperator
 from airflow.utils.trigger_rule import TriggerRule
 
 DAYS = ("ds", "next_ds", "prev_ds", "yesterday_ds", "tomorrow_ds_nodash", "ts", "test_mode")
@@ -79,6 +79,10 @@ with DAG("meanings_of_2", start_date=datetime(2026, 1, 1), schedule_interval="0 
     pulling = PythonOperator(task_id="pull", python_callable=pull, trigger_rule="none_failed_or_skipped")
     start >> single >> first >> second >> pulling
     pulling >> PythonOperator(task_id="context", python_callable=context)
+    branch = BranchPythonOperator(task_id="branch", python_callable=lambda: "chosen")
+    chosen = ShortCircuitOperator(task_id="chosen", python_callable=lambda ti: ti.xcom_pull("branch") != "chosen")
+    start >> branch >> [chosen, DummyOperator(task_id="other")]
+    chosen >> DummyOperator(task_id="cut_off")
     pulling >> PythonOperator(task_id="database", python_callable=database)
 
 with DAG(

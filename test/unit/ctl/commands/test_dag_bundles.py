@@ -355,10 +355,12 @@ def test_an_old_pandas_gets_a_numpy_and_a_pyarrow_of_its_time(tmp_path):
     [
         ("2.9.3", "", "pandas==2.1.4 numpy==1.26.4", "3.12", ""),
         ("2.9.3-python3.9", "pandas", "pandas==2.1.4 numpy==1.26.4", "3.11", "Python 3.11 instead of 3.9"),
+        ("2.9.3", "pandas >= 2.0.0\nnumpy>=1.24,<2", "pandas==2.1.4 numpy==1.26.4", "3.12", ""),
+        ("latest", "apache-airflow>=2.7.0,<3.0", "pandas==2.1.4 numpy==1.26.4", "3.12", ""),
         ("2.9.3", "pandas>=3", "pandas>=3", "3.12", ""),
         ("2.9.3", "numpy==2.2.0", "pandas<3 numpy==2.2.0", "3.12", ""),
         ("2.1.0", "", "pandas==1.5.3 numpy==1.24.4", "3.11", "pandas 1.5.3 instead of 1.3.3"),
-        ("2.5.1", "pandas==1.3.5", "numpy<2 pandas==1.5.3", "3.11", "pandas 1.5.3 instead of 1.3.5"),
+        ("2.5.1", "pandas==1.3.4", "numpy<2 pandas==1.5.3", "3.11", "pandas 1.5.3 instead of 1.3.4"),
         ("3.2.0", "", "pandas==2.3.3 numpy==2.4.6", "3.13", ""),
     ],
 )
