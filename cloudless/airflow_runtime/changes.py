@@ -45,6 +45,7 @@ CHANGES = (
         _STATE_2,
     ),
     Change(FOR_2, r"""(?:context|kwargs)(?:\[|\.get\()['"]conf['"]""", "the context has no `conf`", _STATE_2),
+    Change(FOR_2, r"\bAIRFLOW_CTX_EXECUTION_DATE\b", "Airflow 3 does not set this variable", _STATE_2),
     Change(FOR_2, r"\b(?:fs|sqlite)_default\b", "Airflow 3 creates no default connections", _STATE_2),
     Change(
         FOR_2,

@@ -12,13 +12,16 @@ import threading
 import traceback
 from collections.abc import Callable
 from pathlib import Path
+from types import FrameType
 from typing import NamedTuple
 
 LOADING, EXECUTING, CALLING_BACK, DONE = range(4)
+STOPPED = 128 + signal.SIGTERM  # an exit status
 _OOM_COUNTS = ("/sys/fs/cgroup/memory.events", "/sys/fs/cgroup/memory/memory.oom_control")
 _MORE_MEMORY = 'give it more with executor_config={"cloudless": {"resources": {"requests": {"memory": "4Gi"}}}}'
 _EXIT_S = 30.0  # for the exit handlers of a task that has its result
 _FORWARDED = (signal.SIGTERM, signal.SIGINT)
+_stopped = threading.Event()
 
 
 class Death(NamedTuple):
@@ -63,6 +66,30 @@ def guarded(work: Callable[[Callable[[int], None]], int], *, timeout_s: float = 
     return Death(*_cause(status, was_short=_oom_kills() > kills), stage[0])
 
 
+def interrupt_on_stop(error: BaseException) -> None:
+    """Makes SIGTERM raise the error in this process, after its present handler. Airflow's handler only calls `on_kill`,
+    so a cancelled Python task would go on, and commit its work."""
+    before, own = signal.getsignal(signal.SIGTERM), os.getpid()
+
+    def interrupt(number: int, frame: FrameType | None) -> None:
+        if os.getpid() != own:  # a worker that the task has forked
+            os._exit(STOPPED)
+        _stopped.set()
+        try:
+            if callable(before):
+                before(number, frame)
+        finally:
+            raise error
+
+    signal.signal(signal.SIGTERM, interrupt)
+
+
+def exit_if_stopped() -> None:
+    """Ends an interrupted task without a result or callbacks, because it may run again on another node."""
+    if _stopped.is_set():
+        sys.exit(STOPPED)
+
+
 def _run(work: Callable[[Callable[[int], None]], int], stage: mmap.mmap) -> None:
     """Does not return. As under Airflow, the interpreter is not finalized, which would also take long."""
     status, own = 1, os.getpid()
@@ -84,7 +111,10 @@ def _run(work: Callable[[Callable[[int], None]], int], stage: mmap.mmap) -> None
             stop()
         atexit._run_exitfuncs()
     except BaseException:
-        traceback.print_exc()
+        if _stopped.is_set():
+            status = STOPPED
+        else:
+            traceback.print_exc()
     finally:
         leave()
 

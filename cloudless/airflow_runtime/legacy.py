@@ -10,7 +10,7 @@ from typing import Any
 
 import pendulum
 from airflow.sdk import DAG, BaseOperator
-from airflow.sdk.api.datamodels._generated import DagRun
+from airflow.sdk.api.datamodels._generated import DagRun, DagRunState, DagRunType, TaskInstanceState
 from airflow.sdk.definitions.timetables.interval import CronDataIntervalTimetable, DeltaDataIntervalTimetable
 from airflow.sdk.execution_time import comms, task_runner
 from lazy_object_proxy import Proxy
@@ -33,6 +33,7 @@ def install() -> None:
     old_names.install(adapters)
     if version:
         old_xcoms.install(version)
+        _adapt_texts()
     _add_attributes()
     dag_init, operator_init = DAG.__init__, BaseOperator.__init__
 
@@ -102,6 +103,22 @@ def _adapt_skipping(module: Any) -> None:
             task_runner.SUPERVISOR_COMMS.send(comms.SkipDownstreamTasks(tasks=tasks))
 
     module.SkipMixin._set_state_to_skipped = staticmethod(skip)
+
+
+def _adapt_texts() -> None:
+    """Under Airflow 2, states and types were plain text in templates, and commands got the date in another variable."""
+    for kind in (DagRunState, DagRunType, TaskInstanceState):
+        kind.__str__, kind.__format__ = str.__str__, str.__format__
+    context: Any = importlib.import_module("airflow.sdk.execution_time.context")
+    variables_of = context.context_to_airflow_vars
+
+    def with_execution_date(*args: Any, **kwargs: Any) -> dict[str, str]:
+        found: dict[str, str] = variables_of(*args, **kwargs)
+        renamed = {"AIRFLOW_CTX_LOGICAL_DATE": "AIRFLOW_CTX_EXECUTION_DATE"}
+        renamed["airflow.ctx.logical_date"] = "airflow.ctx.execution_date"
+        return found | {old: found[new] for new, old in renamed.items() if new in found}
+
+    context.context_to_airflow_vars = task_runner.context_to_airflow_vars = with_execution_date
 
 
 def _add_attributes() -> None:

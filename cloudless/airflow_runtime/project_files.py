@@ -16,6 +16,7 @@ from typing import Any, TextIO
 
 _OWN = ".cloudless"
 _VERSIONS_MAX = 1000
+_WAIT_S = 0.5
 
 
 def shared_directory(path: Path) -> Path:
@@ -46,10 +47,18 @@ class ProjectFiles:
 
     def install(self, version: str) -> None:
         """No other task changes the version until `loaded`. Raises OSError."""
+        fcntl.flock(self._running, fcntl.LOCK_UN)
         fcntl.flock(self._loading, fcntl.LOCK_SH)
+        has_waited = False
         while self._record()["version"] != version:
             fcntl.flock(self._loading, fcntl.LOCK_EX)
-            if (record := self._record())["version"] != version:
+            if self._must_wait(record := self._record(), version):
+                fcntl.flock(self._loading, fcntl.LOCK_UN)
+                if not has_waited:
+                    sys.stderr.write("note: waiting for the running tasks of a newer version of the project\n")
+                has_waited = True
+                time.sleep(_WAIT_S)
+            elif record["version"] != version:
                 self._update(record, version)
             fcntl.flock(self._loading, fcntl.LOCK_SH)  # not atomic, hence the loop
         if self._record()["obsolete"]:
@@ -63,6 +72,25 @@ class ProjectFiles:
         """The end of the process does the same."""
         self._loading.close()
         self._running.close()
+
+    def _must_wait(self, record: dict[str, Any], version: str) -> bool:
+        """Whether this version would put older files under a running task. As on one machine, a task may see files
+        change to a newer version, but never back."""
+        files, seen = record["files"], record["seen"]
+        if version not in seen or record["version"] == version or self._is_idle():
+            return False
+        newer, origins = set(seen[seen.index(version) + 1 :]), record.get("origins", {})
+        replaced = (name for name in self._shipped() if origins.get(name, record["version"]) in newer)
+        return any(name in files and files[name][0] != _digest(self._source / name) for name in replaced)
+
+    def _is_idle(self) -> bool:
+        """Whether no task runs in the project."""
+        try:
+            fcntl.flock(self._running, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return False
+        fcntl.flock(self._running, fcntl.LOCK_UN)
+        return True
 
     def _record(self) -> dict[str, Any]:
         try:
@@ -80,6 +108,7 @@ class ProjectFiles:
 
     def _update(self, record: dict[str, Any], version: str) -> None:
         files, is_new = record["files"], version not in record["seen"]
+        origins = record.get("origins", {})  # by file, the version that installed it; older images drop this
         self._store(record | {"version": None})
         shipped = list(self._shipped())
         for name in shipped:
@@ -91,9 +120,10 @@ class ProjectFiles:
                     continue  # runs of two versions alternate, and neither may reset what tasks have written
                 self._set_aside(name)
             self._copy(name)
-            files[name] = [digest, *_facts(self._target / name)]
+            files[name], origins[name] = [digest, *_facts(self._target / name)], version
         seen = [*record["seen"], *[version] * is_new][-_VERSIONS_MAX:]
-        self._store({"version": version, "seen": seen, "files": files, "obsolete": sorted(files.keys() - shipped)})
+        obsolete = sorted(files.keys() - shipped)
+        self._store({"version": version, "seen": seen, "files": files, "origins": origins, "obsolete": obsolete})
 
     def _shipped(self) -> Iterator[str]:
         """Also makes the directories. A task's own volume in the project gets no files."""
@@ -134,6 +164,7 @@ class ProjectFiles:
             if record["files"][name][1:] == _facts(self._target / name):
                 (self._target / name).unlink()
                 del record["files"][name]
+                record.get("origins", {}).pop(name, None)
         self._store(record | {"obsolete": []})
 
 

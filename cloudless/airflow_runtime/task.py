@@ -23,7 +23,7 @@ from urllib.parse import quote
 import structlog
 from airflow.sdk._shared.secrets_masker import redact
 from airflow.sdk.api.datamodels._generated import TaskInstanceState, TIRunContext
-from airflow.sdk.exceptions import AirflowException
+from airflow.sdk.exceptions import AirflowException, AirflowTaskTerminated
 from airflow.sdk.execution_time import comms, task_runner
 
 from . import (
@@ -40,6 +40,7 @@ from . import (
     partitions,
     poking,
     questions,
+    reshaping,
     workspace,
     xcoms,
 )
@@ -73,7 +74,8 @@ def main(_: Sequence[str]) -> int:
         with contextlib.suppress(OSError):  # the cause of its death says more
             _add_receipt(output)
         ended = _store(output)
-    _mark().unlink(missing_ok=True)
+    if ended != guard.STOPPED:  # the next attempt of a task that was evicted calls on_retry_callback
+        _mark().unlink(missing_ok=True)
     return ended
 
 
@@ -98,6 +100,8 @@ def _store(output: dict[str, Any] | None) -> int:
 
 
 def _supervisor(given: dict[str, Any]) -> Supervisor | None:
+    if workspace.mounted():
+        workspace.link_named_programs(given["file"])
     dag = {each.dag_id: each for each in loading.dags_in(given["file"])}.get(given["dag"])
     if space := workspace.mounted():
         space.loaded()
@@ -122,6 +126,8 @@ def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
         if lost := list(islice(workspace.written_since(started, ("/tmp", PROJECT)), 5)):  # noqa: S108
             sys.stderr.write(f"warning: this task has no workspace; no other task sees {', '.join(lost)}\n")
         return _store(output)
+    if private := workspace.in_shared_memory()[:5]:
+        sys.stderr.write(f"warning: each task has its own /dev/shm, so no other task sees {', '.join(private)}\n")
     try:
         if output and "xcom" in output:
             protect(output, space.root)
@@ -207,6 +213,10 @@ def _attempt(own: Supervisor, reach: Callable[[int], None]) -> dict[str, Any] | 
         log.error(cause)
         _call_back_task(own, cause, retried=False)
         return _failed("WorkspaceLost", cause)
+    if cause := reshaping.cause(own.given.get("shape"), own.dag.task_ids):
+        log.error(cause)
+        _call_back_task(own, cause, retried=False)
+        return _failed("DagChanged", cause)
     if task.on_retry_callback or (task.email and task.email_on_retry):
         if _mark().exists():
             _call_back_task(own, "the task's container or its node was lost", retried=True)
@@ -262,6 +272,7 @@ def _execute(own: Supervisor, log: Any) -> tuple[Any, Any, Any, BaseException | 
         if deferred and (ended := deferral.resume(deferred, ti, wait, xcom)):
             return ti, context, TaskInstanceState(ended), None
         state, message, error = task_runner.run(ti, context, log)
+        guard.exit_if_stopped()
         if state == "up_for_reschedule" and not wait.is_leaving:
             wait.leave(message.reschedule_date.timestamp(), reschedules=context["task_reschedule_count"] + 1)
         if state != "deferred":
@@ -277,6 +288,7 @@ def _prepare_waits(own: Supervisor) -> None:
     def prepared(context: Any, ti: Any, log: Any) -> Any:
         if not ti._ti_context_from_server.next_method:
             poking.prepare(ti.task, own.wait, own.output["xcom"])
+        guard.interrupt_on_stop(AirflowTaskTerminated("the task was cancelled, or its node stopped it"))
         return execute(context, ti, log)
 
     task_runner._execute_task = prepared

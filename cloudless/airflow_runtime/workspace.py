@@ -8,6 +8,8 @@ import fcntl
 import functools
 import importlib
 import os
+import re
+import shutil
 import site
 import sys
 import time
@@ -23,6 +25,8 @@ _RECEIPT_DAYS = 400
 _EXPIRING = ("tmp", "var-tmp", "xcoms", "attempts")
 # The tasks of older images copy what they create in these directories to one entry of `layout.SYSTEM`.
 _FORMER_PARENTS = ("app", "home", "media", "mnt", "opt", "root", "srv", "usr/local", "var", "var/lib")
+_OFFICIAL_PROGRAM = re.compile(r"/home/(?:airflow|astro)/\.local/bin/[\w.-]+")
+_OF_WORKERS = ("sem.", "joblib", "psm_", "torch_", "__KMP")
 _BYTECODE = "__pycache__"
 
 
@@ -118,6 +122,20 @@ def begin_task() -> None:
     if os.path.isdir(packages := site.getusersitepackages()):  # an earlier task may have run `pip install`
         site.addsitedir(packages)
     importlib.invalidate_caches()
+
+
+def link_named_programs(dag_file: str) -> None:
+    """Puts a program such as dbt where Airflow's official image has it, if the DAG file names it by that path."""
+    for path in map(Path, _OFFICIAL_PROGRAM.findall(Path(dag_file).read_text("utf-8", "replace"))):
+        if not path.exists() and (real := shutil.which(path.name)):
+            with contextlib.suppress(OSError):  # another task was faster, or the command then says what is missing
+                (shared_directory(path.parent) / path.name).unlink(missing_ok=True)
+                path.symlink_to(real)
+
+
+def in_shared_memory() -> list[str]:
+    """Returns the files in /dev/shm, without those that worker processes use to communicate."""
+    return [str(each) for each in Path("/dev/shm").glob("*") if not each.name.startswith(_OF_WORKERS)]  # noqa: S108
 
 
 def failure(error: OSError) -> str:

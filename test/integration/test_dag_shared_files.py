@@ -84,3 +84,48 @@ def test_later_tasks_find_the_same_files_as_under_airflow(airflow_fabric, tmp_pa
     found = result(api, name, "same")
     assert found["state"] == "success", api.get(f"{path}/taskInstances/left/logs/1").text[-3000:]
     assert found["tasks"]["read[-1]"]["xcom"] == {"return_value": expected}
+
+
+GUARDED = """
+import time
+from pathlib import Path
+from airflow.providers.standard.operators.bash import BashOperator
+from airflow.sdk import DAG, task
+
+with DAG("per_file"):
+    first = BashOperator(task_id="first", bash_command="mkdir -p /inbox && touch /inbox/a")
+    first >> BashOperator(task_id="last", bash_command="true")
+    for path in Path("/inbox").glob("*"):
+        first >> BashOperator(task_id=path.name, bash_command="true")
+
+with DAG("interrupted"):
+    @task(on_failure_callback=lambda _: print("called" + " back"))
+    def work():
+        try:
+            print("it has" + " begun")
+            time.sleep(3600)
+        finally:
+            Path("/tmp/rolled-back").touch()
+
+    work()
+
+with DAG("official"):
+    script = "cat /tmp/rolled-back && /home/airflow/.local/bin/python3 -c 'print(6 * 7)'"
+    BashOperator(task_id="call", bash_command=script)
+"""
+
+
+@pytest.mark.soak
+def test_no_run_leaves_out_a_new_task_and_a_cancelled_task_unwinds_at_once(airflow_fabric, tmp_path):
+    fabric, _ = airflow_fabric
+    (tmp_path / "guarded.py").write_text(GUARDED)
+    fabric.ctl("apply", "-f", str(tmp_path / "guarded.py"))
+    assert "failed at last: DagChanged" in fabric.ctl("run", "workflow/per-file", "--wait", check=False).stderr
+
+    run = fabric.ctl("run", "workflow/interrupted", "-o", "name").stdout.strip()
+    fabric.wait_for(lambda: "it has begun" in fabric.ctl("logs", run, "work", check=False).stdout, what="the task")
+    fabric.ctl("workflow", "cancel", run)
+    fabric.wait_for(lambda: "interrupted" not in fabric.ctl("get", "workloads", "-o", "name").stdout, what="its end")
+    assert "called back" not in fabric.ctl("logs", run, "work").stdout
+    run = fabric.ctl("run", "workflow/official", "--wait", "-o", "name").stdout.strip()
+    assert " 42 " in fabric.ctl("logs", run, "call").stdout

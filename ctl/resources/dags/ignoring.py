@@ -73,6 +73,8 @@ class Exclusions:
         """Why the file, or all files of the directory, stay out. Empty if they do not."""
         if path in self.asked and path.is_file():
             return ""
+        if path.is_symlink() and (reason := self._reason_of_target(path)):
+            return reason
         if path.is_dir():
             is_logs = path.name == "logs" and not any(path.glob("*.py"))
             if is_logs or path.name == "node_modules" or any(os.path.exists(path / x) for x in _LOCAL_MARKS):
@@ -86,6 +88,19 @@ class Exclusions:
         if path.name.startswith(".") or _CREDENTIALS.fullmatch(path.name) or _has_key(path):
             return CREDENTIALS
         return ".dockerignore" if self._by_docker(path) else ".gitignore" if self._by_git(path) else ""
+
+    def _reason_of_target(self, link: Path) -> str:
+        """A link brings nothing that would stay out under its own name."""
+        real, top = link.resolve(), self._top.resolve()
+        if not real.is_relative_to(top):
+            return CREDENTIALS if _CREDENTIALS.fullmatch(real.name) else ""
+        inner = real.relative_to(top)
+        chain = (self._top / each for each in (inner, *inner.parents[:-1]))
+        return next(filter(None, map(self.reason, chain)), "")
+
+    def is_untracked(self, path: Path) -> bool:
+        """Whether git tracks the DAG files, but not this file or directory."""
+        return self._dags in self._tracked and path not in self._tracked
 
     def is_foreign(self, path: Path) -> bool:
         """Whether it is a repository of its own, and no submodule."""

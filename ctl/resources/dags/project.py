@@ -46,6 +46,7 @@ class Contents:
     texts: dict[str, str] = field(default_factory=dict)  # of files that are made for the image
     left_out: dict[Path, str] = field(default_factory=dict)  # with the reason
     ignored_dags: list[str] = field(default_factory=list)  # which are in the image nevertheless
+    from_outside: list[str] = field(default_factory=list)  # which links have brought
     further: list[str] = field(default_factory=list)  # which a project that was applied before does not get unasked
 
 
@@ -118,6 +119,7 @@ class _Project:
             self.found.left_out |= {} if _UNREMARKABLE.fullmatch(path.name) else {path: reason}
         elif path.is_file():
             self.found.files[name] = path
+            self.found.from_outside += [name] if is_outside else []
         else:
             for each in entries(path):
                 self.add(f"{name}/{each.name}".lstrip("/"), each, anywhere=anywhere, wary=wary)
@@ -129,7 +131,9 @@ class _Project:
             return CREDENTIALS
         if path in self._setup.foreign and path.is_dir():
             return "mounted by another service"
-        return "another repository" if self._exclusions.is_foreign(path) else ""
+        if self._exclusions.is_foreign(path):
+            return "another repository"
+        return "not added to git" if path.is_file() and self._exclusions.is_untracked(path) else ""
 
     def add_stated(self) -> None:
         setup = self._setup

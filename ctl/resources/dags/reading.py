@@ -45,6 +45,8 @@ def with_dags(
     """`parsed` with the bundle's workflows, problems and warnings. Runs the files. Raises CloudlessError."""
     try:
         image, description = _describe(app, bundle, offline=offline, build=build)
+        if description.errors and description.dags:
+            app.note("note: to apply only the DAG files that can be imported, list the others in dags/.airflowignore")
         return compiled(parsed, image, description, list(map(bundle.name_of, bundle.dag_files)), namespace)
     except OSError as error:
         raise InvalidArgument(f"cannot read the DAG files: {error}", reason="BadFile") from None

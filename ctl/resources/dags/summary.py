@@ -72,6 +72,8 @@ def _contents(bundle: Bundle) -> Iterator[str]:
     if found.further:
         what = f"the project was applied before, and its image does not get {listed(found.further, 5 * _NAMED_MAX)}"
         yield f"note: {what}. Apply it once with {ALL_FILES}=1 to add them, for all namespaces to read"
+    if found.from_outside:
+        yield f"note: the image has files that are linked from outside the project: {listed(found.from_outside)}"
     if found.ignored_dags:
         what = f"DAG files are in the image although git or Docker ignores them: {listed(found.ignored_dags)}"
         yield f"warning: {what}; list them in .airflowignore too"

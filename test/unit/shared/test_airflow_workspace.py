@@ -74,6 +74,24 @@ def test_a_running_task_keeps_the_files_that_a_new_version_lacks(start, tmp_path
     assert texts(tmp_path / "project") == {"a.py": "2"}
 
 
+def test_a_task_of_an_older_version_waits_before_it_changes_the_files_of_a_running_one(start, tmp_path, monkeypatch):
+    start("v1", {"a.py": "1", "rate": "10"}).close()
+    start("apart", {"b.py": "1"}).close()
+    running = start("v2", {"a.py": "1", "rate": "20"})
+    seen = []
+
+    def pause(_):
+        seen.append((tmp_path / "project/rate").read_text())
+        start("v2", {}).close()  # further tasks of the newer version do not wait
+        running.close()
+
+    monkeypatch.setattr(time, "sleep", pause)
+    start("apart", {}).close()
+    assert seen == []
+    start("v1", {}).close()
+    assert (seen, (tmp_path / "project/rate").read_text()) == (["20"], "10")
+
+
 @pytest.fixture
 def space(tmp_path):
     (tmp_path / "volume").mkdir()

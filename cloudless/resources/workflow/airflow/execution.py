@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
-from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, PROJECT, VARIABLES, VARIABLES_PATH, layout
+from cloudless.airflow_runtime import CONNECTIONS, PACKAGE, PROJECT, VARIABLES, VARIABLES_PATH, layout, reshaping
 from cloudless.airflow_runtime.names import step_name
 from cloudless.core.rules.volume import mount_target
 from cloudless.resources.workflow.airflow import identity
@@ -40,6 +40,8 @@ _SHARED: Final = {
 _SWITCH: Final = "workspace"
 _REQUESTS: Final = {"cpu": "100m", "memory": "192Mi"}
 _WRITES: Final = re.compile(r"\bVariable\.(set|setdefault|update|delete)\(|\b(task|asset)_state_store\b")
+_LISTS_FILES: Final = re.compile(r"\b(r?glob|iglob|listdir|scandir|iterdir|walk)\(")
+_READS_SETTINGS: Final = re.compile(r"\b(Variable|Connection|get_connection|environ|getenv|conf\.get\w*)\b")
 _GRACE_S: Final = 300  # the runner enforces execution_timeout itself, and then runs the callbacks
 _KILL_GRACE_S: Final = 60  # for a task that does not return from C code, or catches its timeout
 
@@ -93,6 +95,9 @@ class Execution:
                 dag, "its code writes variables or state, so its tasks have the role operator in the namespace"
             )
         self._tasks = {task.id: task for task in dag.tasks}
+        # Tasks that follow from settings keep running when those change, and the import is reported as stale.
+        is_fixed = _LISTS_FILES.search(code) or not _READS_SETTINGS.search(code)
+        self._shape = reshaping.shape_of(self._tasks) if is_fixed else ""
         self._apart = [task for task in dag.tasks if not task.empty and not _shares_files(task)]
         for task in dag.tasks:
             if not isinstance(task.job.get(_SWITCH, True), bool):
@@ -118,6 +123,8 @@ class Execution:
         step: dict[str, Any] = {"job": self._job(task), "input": given, "skipOn": ["Skipped"]}
         if task.length is not None:
             given |= {"index": template("index"), "count": template(count)}
+        if self._shape:
+            given["shape"] = self._shape
         if self._apart:
             given["apart"] = True
         if task.retries:

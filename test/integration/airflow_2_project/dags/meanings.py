@@ -9,6 +9,7 @@ from airflow import DAG, configuration
 from airflow.decorators import task
 from airflow.hooks.base import BaseHook
 from airflow.models import Variable
+from airflow.operators.bash import BashOperator
 from airflow.operators.dummy_operator import DummyOperator
 from airflow.operators.python_operator import BranchPythonOperator, PythonOperator, ShortCircuitOperator
 from airflow.utils.trigger_rule import TriggerRule
@@ -79,9 +80,11 @@ with DAG("meanings_of_2", start_date=datetime(2026, 1, 1), schedule_interval="0 
     pulling = PythonOperator(task_id="pull", python_callable=pull, trigger_rule="none_failed_or_skipped")
     start >> single >> first >> second >> pulling
     pulling >> PythonOperator(task_id="context", python_callable=context)
+    shown = "{{ dag_run.run_type }} {{ dag_run.state }} {{ '.' in ti.state | string }}"
+    pulling >> BashOperator(task_id="shell", bash_command=f"echo $AIRFLOW_CTX_EXECUTION_DATE {shown}")
     branch = BranchPythonOperator(task_id="branch", python_callable=lambda: "chosen")
     chosen = ShortCircuitOperator(task_id="chosen", python_callable=lambda ti: ti.xcom_pull("branch") != "chosen")
-    start >> branch >> [chosen, DummyOperator(task_id="other")]
+    pulling >> branch >> [chosen, DummyOperator(task_id="other")]
     chosen >> DummyOperator(task_id="cut_off")
     pulling >> PythonOperator(task_id="database", python_callable=database)
 

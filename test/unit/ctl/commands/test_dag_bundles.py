@@ -177,6 +177,25 @@ def test_a_project_beside_others_or_without_a_repository_is_only_its_directory(t
     assert set(bundle.code()) == {"dags/a.py", "seeds/a.csv"}
 
 
+@pytest.mark.parametrize("target", [".env", ".aws/config", "private/pay.csv", "id_rsa"])
+def test_a_link_does_not_bring_a_file_that_is_left_out(tmp_path, target):
+    write(tmp_path / "p", {target: "", "include/a.sql": "", ".gitignore": "private/"})
+    (tmp_path / "shared.py").write_text("")
+    (tmp_path / "p/include/settings.txt").symlink_to(f"../{target}")
+    (tmp_path / "p/include/shared.py").symlink_to(tmp_path / "shared.py")
+    bundle = project(tmp_path / "p", {"dags/a.py": DAG})
+    assert set(bundle.code()) == {"dags/a.py", "include/a.sql", "include/shared.py"}
+    assert "outside the project: include/shared.py" in "".join(summary.notes(bundle, {}))
+
+
+def test_beside_airflows_directories_only_what_git_tracks_is_taken(tmp_path):
+    write(tmp_path, {"dags/a.py": DAG, "data/seed.csv": ""})
+    git(tmp_path, "init", "add .")
+    bundle = project(tmp_path, {"dags/new.py": DAG, "data/export.csv": "", "customers.csv": ""})
+    assert set(bundle.code()) == {"dags/a.py", "dags/new.py", "data/seed.csv"}
+    assert "customers.csv, data/export.csv (not added to git)" in "".join(summary.notes(bundle, {}))
+
+
 def git(root, *commands):
     for command in commands:
         options = ["-c", "user.name=t", "-c", "user.email=t@example.org", "-c", "protocol.file.allow=always"]
