@@ -200,6 +200,8 @@ class StepReporter:
             result.problem, result.problem_message = step_jobs.CHECKPOINT_NOT_STORED, mask(cause)
         try:
             directory = (await _retried(lambda: self.runtime.step_directory(sandbox))).path
+            if succeeded and step_jobs.awaits_input(assignment.spec):
+                await asyncio.to_thread(_require_input, directory)
             # A result is data for later steps, so values that only look like passwords stay in it.
             hide = redaction.masker(replica_id) if succeeded else mask
             kept = outputs.unmasked_fields(assignment.spec)
@@ -318,6 +320,12 @@ class StepReporter:
             with contextlib.suppress(CloudlessError):
                 await self.call("SaveStepLogs", request)
             raise
+
+
+def _require_input(directory: Path) -> None:
+    if not os.path.lexists(directory / INPUT):
+        what = f"the program ended before it had its input; with {step_jobs.EARLY_VARIABLE} it must wait for that file"
+        raise InvalidArgument(what, reason="InputNotRead")
 
 
 def _sandbox(of: Assignment) -> Sandbox:

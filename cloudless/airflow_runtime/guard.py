@@ -54,6 +54,9 @@ def guarded(work: Callable[[Callable[[int], None]], int], *, timeout_s: float = 
     while (ended := os.wait())[0] != child:  # as process 1, it also gets orphans
         pass
     signal.setitimer(signal.ITIMER_REAL, 0)
+    with contextlib.suppress(ChildProcessError):
+        while signal.SIGTERM in received:  # a command may still clean up, and the container ends with this process
+            os.wait()
     for number, handler in handlers.items():
         signal.signal(number, handler)
     status = os.waitstatus_to_exitcode(ended[1])

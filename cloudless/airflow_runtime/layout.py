@@ -22,6 +22,7 @@ PROJECTS = "projects/"
 HOME = "home"
 SYSTEM = "other"
 IMAGE_VARIABLE = "CLOUDLESS_PROJECT_VERSION"
+APPLIED_VARIABLE = "CLOUDLESS_PROJECT_APPLIED"  # rises with each apply that changes the image
 SETTING = "CLOUDLESS_WORKSPACE"  # a key of the config map `airflow`
 KEPT_DAYS = 40  # longer than a run's retention, and than the pause of a monthly DAG
 XCOM_KEY = "$workspace"

@@ -9,9 +9,10 @@ from datetime import timedelta
 from typing import Any
 
 import pendulum
-from airflow.sdk import DAG, BaseOperator
+from airflow.sdk import DAG, BaseOperator, Variable
 from airflow.sdk.api.datamodels._generated import DagRun, DagRunState, DagRunType, TaskInstanceState
 from airflow.sdk.definitions.timetables.interval import CronDataIntervalTimetable, DeltaDataIntervalTimetable
+from airflow.sdk.exceptions import AirflowRuntimeError, ErrorType
 from airflow.sdk.execution_time import comms, task_runner
 from lazy_object_proxy import Proxy
 
@@ -34,6 +35,7 @@ def install() -> None:
     if version:
         old_xcoms.install(version)
         _adapt_texts()
+        _adapt_variables()
     _add_attributes()
     dag_init, operator_init = DAG.__init__, BaseOperator.__init__
 
@@ -119,6 +121,24 @@ def _adapt_texts() -> None:
         return found | {old: found[new] for new, old in renamed.items() if new in found}
 
     context.context_to_airflow_vars = task_runner.context_to_airflow_vars = with_execution_date
+
+
+def _adapt_variables() -> None:
+    """Under Airflow 2, a missing variable was a KeyError, and any value was stored as its text."""
+    get, put = Variable.get, Variable.set
+
+    def get_or_raise(key: str, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return get(key, *args, **kwargs)
+        except AirflowRuntimeError as error:
+            if error.error.error != ErrorType.VARIABLE_NOT_FOUND:
+                raise
+            raise KeyError(f"Variable {key} does not exist") from None
+
+    def set_as_text(key: str, value: Any, description: str | None = None, serialize_json: bool = False) -> None:
+        put(key, value if serialize_json else str(value), description, serialize_json)
+
+    Variable.get, Variable.set = staticmethod(get_or_raise), staticmethod(set_as_text)
 
 
 def _add_attributes() -> None:

@@ -10,9 +10,9 @@ import os
 import shutil
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import Any, TextIO
+from typing import Any, NamedTuple, TextIO
 
 _OWN = ".cloudless"
 _VERSIONS_MAX = 1000
@@ -37,20 +37,33 @@ def shared_file(path: Path) -> TextIO:
     return file
 
 
+class Version(NamedTuple):
+    """The project in a task's image."""
+
+    image: str
+    applied: int = 0  # orders the versions of a project, also after a return to earlier files
+    is_whole: bool = True  # False: single DAG files, which share the directory with others
+    dag_files: Collection[str] = ()
+
+
 class ProjectFiles:
-    """`source` is the project in the image. The record has each installed file's digest, size and time."""
+    """`source` is the project in the image. The record has each installed file's digest, size and time.
+
+    As on one machine, all tasks see the files that were applied last. Only its Python files are put back for a task of
+    an older version, because a run keeps the code that it started with.
+    """
 
     def __init__(self, source: Path, target: Path, replaced: Path) -> None:
         self._source, self._target, self._replaced = source, target, replaced
         self._own = shared_directory(target / _OWN)
         self._loading, self._running = shared_file(self._own / "loading"), shared_file(self._own / "running")
 
-    def install(self, version: str) -> None:
+    def install(self, version: Version) -> None:
         """No other task changes the version until `loaded`. Raises OSError."""
         fcntl.flock(self._running, fcntl.LOCK_UN)
         fcntl.flock(self._loading, fcntl.LOCK_SH)
         has_waited = False
-        while self._record()["version"] != version:
+        while not _is_installed(self._record(), version):
             fcntl.flock(self._loading, fcntl.LOCK_EX)
             if self._must_wait(record := self._record(), version):
                 fcntl.flock(self._loading, fcntl.LOCK_UN)
@@ -58,7 +71,7 @@ class ProjectFiles:
                     sys.stderr.write("note: waiting for the running tasks of a newer version of the project\n")
                 has_waited = True
                 time.sleep(_WAIT_S)
-            elif record["version"] != version:
+            elif not _is_installed(record, version):
                 self._update(record, version)
             fcntl.flock(self._loading, fcntl.LOCK_SH)  # not atomic, hence the loop
         if self._record()["obsolete"]:
@@ -73,15 +86,13 @@ class ProjectFiles:
         self._loading.close()
         self._running.close()
 
-    def _must_wait(self, record: dict[str, Any], version: str) -> bool:
-        """Whether this version would put older files under a running task. As on one machine, a task may see files
-        change to a newer version, but never back."""
-        files, seen = record["files"], record["seen"]
-        if version not in seen or record["version"] == version or self._is_idle():
+    def _must_wait(self, record: dict[str, Any], version: Version) -> bool:
+        """Whether this version would put older code under a running task. DAG files are read only under the lock."""
+        if not _is_older(record, version) or record["version"] == version.image or self._is_idle():
             return False
-        newer, origins = set(seen[seen.index(version) + 1 :]), record.get("origins", {})
-        replaced = (name for name in self._shipped() if origins.get(name, record["version"]) in newer)
-        return any(name in files and files[name][0] != _digest(self._source / name) for name in replaced)
+        modules = (name for name in self._shipped() if name.endswith(".py") and name not in version.dag_files)
+        files = record["files"]
+        return any(name in files and files[name][0] != _digest(self._source / name) for name in modules)
 
     def _is_idle(self) -> bool:
         """Whether no task runs in the project."""
@@ -106,24 +117,37 @@ class ProjectFiles:
             os.fsync(file.fileno())
         partial.replace(self._own / "files-1.json")
 
-    def _update(self, record: dict[str, Any], version: str) -> None:
-        files, is_new = record["files"], version not in record["seen"]
-        origins = record.get("origins", {})  # by file, the version that installed it; older images drop this
+    def _update(self, record: dict[str, Any], version: Version) -> None:
+        files, is_older = record["files"], _is_older(record, version)
         self._store(record | {"version": None})
         shipped = list(self._shipped())
         for name in shipped:
-            digest, known, found = _digest(self._source / name), files.get(name), _facts(self._target / name)
-            if known and known[0] == digest:
-                continue
-            if found and (not known or known[1:] != found) and _digest(self._target / name) != digest:
-                if not is_new and not name.endswith(".py"):
-                    continue  # runs of two versions alternate, and neither may reset what tasks have written
-                self._set_aside(name)
-            self._copy(name)
-            files[name], origins[name] = [digest, *_facts(self._target / name)], version
-        seen = [*record["seen"], *[version] * is_new][-_VERSIONS_MAX:]
-        obsolete = sorted(files.keys() - shipped)
-        self._store({"version": version, "seen": seen, "files": files, "origins": origins, "obsolete": obsolete})
+            if not is_older or name.endswith(".py") or not (version.is_whole or name in files):
+                self._install_file(name, files)
+        obsolete = set(record["obsolete"]) - set(shipped) if is_older else files.keys() - shipped
+        if version.is_whole and not is_older:  # a task that lists a directory must not find a withdrawn file
+            for name in [each for each in obsolete if not each.endswith(".py")]:
+                self._remove_unchanged(name, files)
+                obsolete.remove(name)
+        if not is_older:
+            record |= {"newest": version.image, "applied": max(version.applied, record.get("applied", 0))}
+        # The images of release 0.3 read `seen`, and drop `newest` and `applied`.
+        seen = list(dict.fromkeys([*record["seen"], version.image]))[-_VERSIONS_MAX:]
+        self._store(record | {"version": version.image, "seen": seen, "files": files, "obsolete": sorted(obsolete)})
+
+    def _install_file(self, name: str, files: dict[str, list[Any]]) -> None:
+        digest, known, found = _digest(self._source / name), files.get(name), _facts(self._target / name)
+        if known and known[0] == digest:
+            return
+        if found and (not known or known[1:] != found) and _digest(self._target / name) != digest:
+            self._set_aside(name)
+        self._copy(name)
+        files[name] = [digest, *_facts(self._target / name)]
+
+    def _remove_unchanged(self, name: str, files: dict[str, list[Any]]) -> None:
+        if files[name][1:] == _facts(self._target / name):
+            (self._target / name).unlink()
+            del files[name]
 
     def _shipped(self) -> Iterator[str]:
         """Also makes the directories. A task's own volume in the project gets no files."""
@@ -154,18 +178,23 @@ class ProjectFiles:
         )
 
     def _remove_obsolete(self) -> None:
-        """Files that this version lacks stay while a task runs, which may be of the version that has them."""
+        """Modules that this version lacks stay while a task runs, which may be of the version that has them."""
         try:
             fcntl.flock(self._running, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             return
         record = self._record()
         for name in record["obsolete"]:
-            if record["files"][name][1:] == _facts(self._target / name):
-                (self._target / name).unlink()
-                del record["files"][name]
-                record.get("origins", {}).pop(name, None)
+            self._remove_unchanged(name, record["files"])
         self._store(record | {"obsolete": []})
+
+
+def _is_older(record: dict[str, Any], version: Version) -> bool:
+    return version.image != record.get("newest") and version.applied < record.get("applied", 0)
+
+
+def _is_installed(record: dict[str, Any], version: Version) -> bool:
+    return record["version"] == version.image and version.applied <= record.get("applied", 0)
 
 
 def _facts(path: Path) -> list[int]:

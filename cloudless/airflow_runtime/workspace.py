@@ -7,6 +7,7 @@ import ctypes
 import fcntl
 import functools
 import importlib
+import json
 import os
 import re
 import shutil
@@ -18,7 +19,8 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from . import PROJECT, PROJECT_SOURCE, layout
-from .project_files import ProjectFiles, shared_directory, shared_file
+from .environment import MANIFEST
+from .project_files import ProjectFiles, Version, shared_directory, shared_file
 
 _DAY_S = 86_400
 _RECEIPT_DAYS = 400
@@ -37,7 +39,7 @@ class Workspace:
         self.root = root
         self._project: ProjectFiles | None = None
 
-    def install_project(self, version: str) -> None:
+    def install_project(self, version: Version) -> None:
         """It stays at that version until `loaded`."""
         self._project = self._project or ProjectFiles(Path(PROJECT_SOURCE), Path(PROJECT), self.root / "replaced")
         self._project.install(version)
@@ -109,7 +111,9 @@ def mounted() -> Workspace | None:
 def prepare() -> None:
     """Call it before Airflow is imported, which reads its settings from the project. Raises OSError."""
     if space := mounted():
-        space.install_project(os.environ.get(layout.IMAGE_VARIABLE, ""))
+        stated = json.loads(Path(__file__).with_name(MANIFEST).read_bytes())
+        image, applied = os.environ.get(layout.IMAGE_VARIABLE, ""), int(os.environ.get(layout.APPLIED_VARIABLE, "0"))
+        space.install_project(Version(image, applied, stated["is_whole"], stated["dag_files"]))
         space.enter()
 
 

@@ -49,6 +49,7 @@ class DagImage:
     python: str = ""  # the version in `base`, such as 3.12; empty: unknown
     texts: Mapping[str, str] = field(default_factory=dict)  # of files that are made for the image, or replace one
     terms: str = ""  # on which the project was applied, as an annotation
+    is_whole: bool = True  # False: it has only single DAG files and what they use, not their directory
 
 
 class Holds(StrEnum):

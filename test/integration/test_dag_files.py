@@ -84,7 +84,7 @@ def test_unchanged_files_build_and_change_nothing(running):
     assert "building" not in done.stderr
 
 
-def test_refusals_name_file_and_line_and_nothing_is_applied(running, tmp_path):
+def test_refusals_name_file_and_line_and_nothing_is_applied(running, tmp_path, monkeypatch):
     head = "from airflow.sdk import DAG, task\n"
     (tmp_path / "good.py").write_text(head + "DAG('good')\n")
     (tmp_path / "package.py").write_text(head + "import a_missing_package\n")
@@ -95,6 +95,9 @@ def test_refusals_name_file_and_line_and_nothing_is_applied(running, tmp_path):
     for expected in ("package.py:2: ModuleNotFound", "syntax.py:3: SyntaxError", "user.py:4: task t: run_as_user"):
         assert expected in done.stderr
     assert running[1].get("/dags/good").status_code == 404
+    (tmp_path / "user.py").unlink()
+    monkeypatch.setenv("CLOUDLESS_AIRFLOW_SKIP_BROKEN", "1")
+    assert "syntax.py:3: skipped: SyntaxError" in running[0].ctl("workflow", "validate", str(tmp_path)).stderr
 
 
 def test_tags_statistics_and_params(running):

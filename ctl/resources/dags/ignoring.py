@@ -26,6 +26,9 @@ _CREDENTIALS: Final = re.compile(
     re.I,
 )
 _PRIVATE_KEY: Final = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY")
+_SECRET: Final = re.compile(
+    rb"""\bAKIA[0-9A-Z]{16}\b(?<!EXAMPLE)|aws_secret_access_key["' \t]*[=:]["' \t]*[\w/+]{16}|^kind: *Secret\b""", re.M
+)
 _SETTINGS: Final = (".yaml", ".yml", ".json", ".toml", ".ini", ".cfg", ".conf", ".properties")
 # A setting with a literal value. Templates, variables and the defaults of tutorials are no secrets.
 _DEFAULTS: Final = "postgres|airflow|admin|root|password|changeme|null|none|true|false"
@@ -148,6 +151,12 @@ def has_password(path: Path) -> bool:
     """Whether it is a file of settings with a literal password. Those of dbt's profiles become secrets instead."""
     is_settings = path.suffix in _SETTINGS and path.name != "profiles.yml" and path.is_file()
     return is_settings and path.stat().st_size <= _KEY_BYTES_MAX and PASSWORD.search(text_of(path)) is not None
+
+
+def has_secret(path: Path) -> bool:
+    """Whether it is a small file, and no code, with an access key of AWS or the manifest of a Secret."""
+    is_small = path.is_file() and path.suffix != ".py" and path.stat().st_size <= _KEY_BYTES_MAX
+    return is_small and _SECRET.search(path.read_bytes()) is not None
 
 
 def _has_key(path: Path) -> bool:

@@ -92,7 +92,7 @@ def stage(image: DagImage, target: Path) -> None:
     (runtime / airflow_runtime.DESCRIPTORS).write_bytes(_descriptors())
     layout = {"directories": image.directories, "links": dict(image.links), "environment": dict(image.environment)}
     stated = {"version": MANIFEST_VERSION, "requirements": image.requirements, "dag_files": image.dag_files, **layout}
-    stated["shares_root"] = True
+    stated |= {"shares_root": True, "is_whole": image.is_whole}
     (runtime / MANIFEST).write_bytes(msgspec.json.encode(stated, order="sorted"))
     for path in (target, *target.rglob("*")):  # the image's user is not the owner
         path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)

@@ -14,7 +14,7 @@ from typing import Final
 
 from cloudless.airflow_runtime import PROJECT
 from cloudless.airflow_runtime.environment import ASTRONOMER
-from cloudless.ctl.resources.dags.ignoring import CREDENTIALS, Exclusions, entries, has_password, walk
+from cloudless.ctl.resources.dags.ignoring import CREDENTIALS, Exclusions, entries, has_password, has_secret, walk
 from cloudless.ctl.resources.dags.setup import APP, Setup
 from cloudless.ctl.resources.dags.text import is_shared, repository_of, text_of
 from cloudless.errors import InvalidArgument
@@ -46,13 +46,14 @@ class Contents:
     texts: dict[str, str] = field(default_factory=dict)  # of files that are made for the image
     left_out: dict[Path, str] = field(default_factory=dict)  # with the reason
     ignored_dags: list[str] = field(default_factory=list)  # which are in the image nevertheless
+    is_whole: bool = True  # False: only single DAG files, with what they use
     from_outside: list[str] = field(default_factory=list)  # which links have brought
     further: list[str] = field(default_factory=list)  # which a project that was applied before does not get unasked
 
 
 def of_files(root: Path, dag_files: Sequence[Path]) -> Contents:
     """The files, with those of `root` that they import or name. The directory may be a user's home."""
-    found, exclusions = Contents(), Exclusions(root, root)
+    found, exclusions = Contents(is_whole=False), Exclusions(root, root)
     for path in sorted(_used(root, dag_files)):
         if path not in dag_files and (reason := exclusions.reason(path)):
             found.left_out[path] = reason
@@ -66,13 +67,13 @@ def of_project(
 ) -> Contents:
     """`kept` are the entries that an earlier release took. With `is_limited`, only the usual directories and those that
     the project states are added to them. Raises InvalidArgument."""
-    project = _Project(dags, setup)
+    project = _Project(dags, setup, is_limited=is_limited)
     project.add(DAGS, dags, anywhere=True)
     for name in _ALWAYS if dags.name == DAGS else ():
         project.add(name, dags.parent / name, anywhere=True)
     project.add_stated()
     if (dags.name == DAGS or setup.files) and not is_shared(dags.parent) and setup.base != dags:
-        project.add_rest(kept, is_limited=is_limited)
+        project.add_rest(kept)
     found = project.found
     for path in dag_files:  # as Airflow, which runs a generated file too
         if (name := f"{DAGS}/{path.relative_to(dags).as_posix()}") not in found.files:
@@ -89,8 +90,8 @@ def of_project(
 
 
 class _Project:
-    def __init__(self, dags: Path, setup: Setup) -> None:
-        self.found, self._dags, self._setup = Contents(), dags, setup
+    def __init__(self, dags: Path, setup: Setup, *, is_limited: bool) -> None:
+        self.found, self._dags, self._setup, self._is_limited = Contents(), dags, setup, is_limited
         above = setup.base if is_shared(setup.base.parent) or setup.base.name != "airflow" else setup.base.parent
         self._limit = repository_of(setup.base) or above
         self._exclusions = Exclusions(setup.base, dags, setup.mounts.values(), self._limit)
@@ -108,8 +109,9 @@ class _Project:
             reason = "not readable"
         else:
             reason = "" if path == self._dags else self._exclusions.reason(path)
-        if wary and not reason and path not in self._exclusions.asked:
-            reason = self._unasked(path)
+        if not reason and path not in self._exclusions.asked:
+            # A project from an earlier release may need such a file, so it only gets a warning.
+            reason = CREDENTIALS if not self._is_limited and has_secret(path) else self._unasked(path) if wary else ""
         if path.is_dir() and not path.name.startswith("."):
             self.found.directories.add(name)  # tasks write into directories whose files are ignored
         if reason == ".gitignore" and path.is_dir():
@@ -170,9 +172,9 @@ class _Project:
             return self.found.links.setdefault(target, MOUNTS + target)
         return None
 
-    def add_rest(self, kept: Collection[str], *, is_limited: bool) -> None:
+    def add_rest(self, kept: Collection[str]) -> None:
         """Adds the entries beside dags/, and those of the directories above it that belong to the project."""
-        setup, home, found = self._setup, self._dags.parent, self.found
+        setup, home, found, is_limited = self._setup, self._dags.parent, self.found, self._is_limited
         outer = [setup.base] if setup.base in home.parents else []
         is_repository = any((self._limit / name).exists() for name in (".git", ".gitignore"))
         # A repository with several directories of DAG files has several projects.

@@ -31,9 +31,10 @@ from cloudless.manifest.local_work import DagImage
 from cloudless.resources.document import Document
 from cloudless.resources.workflow.airflow import imports
 from cloudless.resources.workflow.airflow.dags import compile_dags
-from cloudless.resources.workflow.airflow.description import Dag, Description, Findings
+from cloudless.resources.workflow.airflow.description import Dag, Description, Findings, Notice
 
 BASE_VARIABLE: Final = "CLOUDLESS_AIRFLOW_BASE"
+SKIP_VARIABLE: Final = "CLOUDLESS_AIRFLOW_SKIP_BROKEN"
 _BASE: Final = "docker.io/library/python:{python}-slim"
 
 Build = Callable[[App, DagImage], PinnedImage]  # puts the image on the nodes
@@ -45,8 +46,6 @@ def with_dags(
     """`parsed` with the bundle's workflows, problems and warnings. Runs the files. Raises CloudlessError."""
     try:
         image, description = _describe(app, bundle, offline=offline, build=build)
-        if description.errors and description.dags:
-            app.note("note: to apply only the DAG files that can be imported, list the others in dags/.airflowignore")
         return compiled(parsed, image, description, list(map(bundle.name_of, bundle.dag_files)), namespace)
     except OSError as error:
         raise InvalidArgument(f"cannot read the DAG files: {error}", reason="BadFile") from None
@@ -97,6 +96,7 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
         links=bundle.contents.links,
         environment=bundle.environment(),
         dag_files=tuple(bundle.all_dag_files()),
+        is_whole=bundle.contents.is_whole,
         may_unpin=bool(bundle.packages.version),
         python=bundle.packages.python if base != pattern else "",
         texts=bundle.contents.texts | bundle.profiles.texts,
@@ -115,10 +115,18 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
             partial(interpreter.describe, python, staged) if python else None,
             partial(build, app, image) if build else None,
         )
+    description = found.description
+    if description.errors and description.dags and app.environment.get(SKIP_VARIABLE) == "1":
+        # As if only the other files had been named, so that a stored DAG of a broken file keeps running.
+        names, image = sorted({dag.file for dag in description.dags}), replace(image, is_complete=False)
+        skipped = (Notice(x.at, f"skipped: {' '.join(x.message.split())[:1000]}", "") for x in description.errors)
+        description = msgspec.structs.replace(description, errors=(), notices=(*description.notices, *skipped))
+    elif description.errors and description.dags:
+        app.note(f"note: with {SKIP_VARIABLE}=1, the files that can be imported are applied without the others")
     record = imports.encoded(
         settings or imports.Settings(), found.reads, () if set(names) == set(image.dag_files) else names
     )
-    return replace(image, imported=record), found.description
+    return replace(image, imported=record), description
 
 
 def _local_python(app: App, image: DagImage, version: str, *, offline: bool) -> str | None:

@@ -10,6 +10,7 @@ from cloudless.airflow_runtime import AIRFLOW_VERSION, PROJECT, SETTINGS, change
 from cloudless.ctl.resources.dags import stated_settings
 from cloudless.ctl.resources.dags.earlier import ALL_FILES
 from cloudless.ctl.resources.dags.files import Bundle
+from cloudless.ctl.resources.dags.ignoring import has_password, has_secret
 from cloudless.ctl.resources.dags.project import DAGS, MOUNTS
 from cloudless.ctl.resources.dags.text import text_of
 
@@ -72,6 +73,9 @@ def _contents(bundle: Bundle) -> Iterator[str]:
     if found.further:
         what = f"the project was applied before, and its image does not get {listed(found.further, 5 * _NAMED_MAX)}"
         yield f"note: {what}. Apply it once with {ALL_FILES}=1 to add them, for all namespaces to read"
+    if exposed := [name for name, path in found.files.items() if has_password(path) or has_secret(path)]:
+        what = f"all namespaces can read the image, and these files seem to have credentials: {listed(exposed)}"
+        yield f"warning: {what}; move those into a secret, or list the files in .dockerignore"
     if found.from_outside:
         yield f"note: the image has files that are linked from outside the project: {listed(found.from_outside)}"
     if found.ignored_dags:

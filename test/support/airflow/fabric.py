@@ -49,7 +49,7 @@ def base_image(archive: Path, *, with_airflow: bool = True, user: str = "") -> P
     library = _files(Path(sysconfig.get_path("stdlib")))
     system = [f"/usr/lib/{sysconfig.get_config_var('MULTIARCH')}/{name}" for name in _SYSTEM]
     programs = [interpreter(), str(shutil.which("bash")), *system, *(str(x) for x in library if x.suffix == ".so")]
-    files = {str(path)[1:]: Path(path) for path in (*map(str, library), *programs, *libraries(programs))}
+    files = {os.path.normpath(path)[1:]: Path(path) for path in (*map(str, library), *programs, *libraries(programs))}
     files |= {f"opt/packages/{path.relative_to(packages())}": path for path in _files(packages()) if with_airflow}
     members = list(map(directory, sorted({str(each) for name in files for each in Path(name).parents[:-1]})))
     members += [Member(name, _content(path), mode=0o755) for name, path in sorted(files.items())]

@@ -13,7 +13,7 @@ import pytest
 
 from cloudless.agent.steps import outputs
 from cloudless.airflow_runtime import layout, masked, xcoms
-from cloudless.airflow_runtime.project_files import ProjectFiles
+from cloudless.airflow_runtime.project_files import ProjectFiles, Version
 from cloudless.airflow_runtime.workspace import Workspace
 from cloudless.observe import redaction
 
@@ -35,10 +35,10 @@ def write(root, files):
 def start(tmp_path):
     """Starts a task of a version. It runs until its result is closed."""
 
-    def started(version, files):
+    def started(version, files, applied=None, **more):
         write(tmp_path / version, files)
         task = ProjectFiles(tmp_path / version, tmp_path / "project", tmp_path / "replaced")
-        task.install(version)
+        task.install(Version(version, applied or int(version[1:]), **more))
         task.loaded()
         return task
 
@@ -74,22 +74,44 @@ def test_a_running_task_keeps_the_files_that_a_new_version_lacks(start, tmp_path
     assert texts(tmp_path / "project") == {"a.py": "2"}
 
 
-def test_a_task_of_an_older_version_waits_before_it_changes_the_files_of_a_running_one(start, tmp_path, monkeypatch):
-    start("v1", {"a.py": "1", "rate": "10"}).close()
-    start("apart", {"b.py": "1"}).close()
-    running = start("v2", {"a.py": "1", "rate": "20"})
+def test_an_old_run_gets_its_code_and_the_newest_data_and_a_return_to_its_files_restores_them(start, tmp_path):
+    old = {"a.py": "1", "rows": "sample 1", "withdrawn.csv": ""}
+    running = start("v1", old)
+    write(tmp_path / "project", {"rows": "fresh"})
+    start("v2", {"a.py": "2", "rows": "sample 2", "new.csv": ""}).close()
+    assert texts(tmp_path / "project") == {"a.py": "2", "rows": "sample 2", "new.csv": ""}
+    running.close()
+    start("v1", {}).close()
+    assert texts(tmp_path / "project") == {"a.py": "1", "rows": "sample 2", "new.csv": ""}
+    start("v1", {}, applied=3).close()
+    assert texts(tmp_path / "project") == old
+
+
+def test_single_dag_files_in_one_directory_keep_each_others_files_while_they_run(start, tmp_path):
+    running = start("v1", {"a.py": "1", "a.sql": "1"}, is_whole=False)
+    start("v2", {"b.py": "2"}, is_whole=False).close()
+    assert "a.sql" in texts(tmp_path / "project")
+    running.close()
+    start("v2", {}, is_whole=False).close()
+    start("v1", {}, is_whole=False).close()
+    assert "a.sql" in texts(tmp_path / "project")
+
+
+def test_a_task_of_an_older_version_waits_before_it_changes_the_code_of_a_running_one(start, tmp_path, monkeypatch):
+    start("v1", {"dag.py": "1", "script.py": "1"}).close()
+    running = start("v3", {"dag.py": "3", "script.py": "3"})
     seen = []
 
     def pause(_):
-        seen.append((tmp_path / "project/rate").read_text())
-        start("v2", {}).close()  # further tasks of the newer version do not wait
+        seen.append((tmp_path / "project/script.py").read_text())
+        start("v3", {}).close()  # further tasks of the newer version do not wait
         running.close()
 
     monkeypatch.setattr(time, "sleep", pause)
-    start("apart", {}).close()
+    start("v2", {"dag.py": "2", "script.py": "3"}, dag_files=["dag.py"]).close()
     assert seen == []
     start("v1", {}).close()
-    assert (seen, (tmp_path / "project/rate").read_text()) == (["20"], "10")
+    assert (seen, (tmp_path / "project/script.py").read_text()) == (["3"], "1")
 
 
 @pytest.fixture

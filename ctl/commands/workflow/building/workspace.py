@@ -9,14 +9,14 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain, count
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from cloudless.airflow_runtime import PACKAGE, layout
 from cloudless.api import rpc
 from cloudless.api.v1 import airflow_pb2, configmap_pb2, quota_pb2, volume_pb2, workflow_pb2
 from cloudless.core.quick import replace
 from cloudless.core.rules.volume import root_mount
-from cloudless.core.spec import VolumeMount, WorkloadSpec
+from cloudless.core.spec import EnvVar, VolumeMount, WorkloadSpec
 from cloudless.core.spec_schema import ROOT_VOLUME_SCHEMA
 from cloudless.ctl.app import App
 from cloudless.ctl.resources import Query
@@ -54,12 +54,18 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
             f"and is kept. They start without those files; to keep using them, set {layout.SETTING}=on in the config "
             f'map {_SETTINGS}, and remove any "workspace": False from their executor_config'
         )
+    applied = _applied(app, [each for each in dags if each.key in directories])
     is_limited, keys = _needs_limits(app), {each.key for each in dags}
 
     def fitted(document: Document) -> Document:
         if not isinstance(document, WorkflowManifest) or document.key not in keys:
             return document
-        return _with_jobs(document, lambda job: _fitted(job, directories.get(document.key), is_limited=is_limited))
+        document = _with_jobs(document, lambda job: _fitted(job, directories.get(document.key), is_limited=is_limited))
+        return (
+            _with_jobs(document, lambda job: _stamped(job, applied[document.key]))
+            if document.key in applied
+            else document
+        )
 
     added = [Source("Airflow's tasks", json.dumps(_VOLUME))] if directories and not exists else []
     return dataclasses.replace(parsed, rest=(*parse(added, namespace=app.namespace).rest, *map(fitted, parsed.rest)))
@@ -80,6 +86,32 @@ def for_older_image(parsed: Parsed) -> Parsed:
 
 def _needs_root_volume(mount: VolumeMount) -> bool:
     return mount.name == layout.VOLUME and mount.sub_path in (layout.SYSTEM, layout.HOME)
+
+
+def _applied(app: App, dags: Sequence[WorkflowManifest]) -> dict[tuple[str, str], int]:
+    """Returns for each DAG the number by which its tasks tell a return to earlier files from an old run. It is the time
+    of the apply that changed the image, so that applying the same files again changes nothing."""
+    stored = {dag.key: _variables(_stored_steps(app, dag.metadata.name)) for dag in dags}
+    numbers = {key: each.get(layout.APPLIED_VARIABLE, "") for key, each in stored.items()}
+    found = {key: int(each) if each.isdecimal() else 0 for key, each in numbers.items()}
+    images = {dag.key: _variables(dag.spec.steps).get(layout.IMAGE_VARIABLE) for dag in dags}
+    changed = {image for key, image in images.items() if stored[key].get(layout.IMAGE_VARIABLE) != image}
+    new = max([app.clock.now_ms(), *(each + 1 for each in found.values())])  # the last client's clock may be ahead
+    return {key: new if image in changed else found[key] for key, image in images.items()}
+
+
+def _variables(steps: Iterable[Any]) -> dict[str, str]:
+    """Returns the variables of the tasks in the steps, which are messages or records."""
+    containers = (each for step in steps if step.job for each in step.job.containers[:1])
+    return {variable.name: variable.value for each in containers for variable in each.env}
+
+
+def _stamped(job: WorkloadSpec, applied: int) -> WorkloadSpec:
+    task, *others = job.containers
+    if not applied or not root_mount(task):
+        return job
+    env = (*task.env, EnvVar(layout.APPLIED_VARIABLE, str(applied)))
+    return replace(job, containers=(replace(task, env=env), *others))
 
 
 def _has_files(app: App, dag: WorkflowManifest) -> bool:
@@ -187,14 +219,17 @@ def _root(document: WorkflowManifest) -> Path:
     return next((each.parent for each in (directory, *directory.parents) if each.name == "dags"), directory)
 
 
-def _stored_directory(app: App, name: str) -> str | None:
-    """Empty: the stored DAG's tasks have no workspace. None: it has no tasks yet."""
+def _stored_steps(app: App, name: str) -> Sequence[workflow_pb2.WorkflowStep]:
     request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)
     try:
-        steps = rpc.GetWorkflow(app.client, request).workflow.spec.steps
+        return rpc.GetWorkflow(app.client, request).workflow.spec.steps
     except NotFound:
-        return None
-    containers = [each for step in steps for each in step.job.containers]
+        return ()
+
+
+def _stored_directory(app: App, name: str) -> str | None:
+    """Empty: the stored DAG's tasks have no workspace. None: it has no tasks yet."""
+    containers = [each for step in _stored_steps(app, name) for each in step.job.containers]
     mounts = [mount for each in containers for mount in each.volume_mounts if mount.name == layout.VOLUME]
     own = (str(each.sub_path) for each in mounts if each.sub_path.startswith(layout.PROJECTS))
     return next(own, "" if containers and not mounts else None)

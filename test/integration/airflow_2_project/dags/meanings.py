@@ -51,6 +51,14 @@ def context(execution_date, dag_run, ti, conf, **rest):
     }
 
 
+def variables():
+    try:
+        return Variable.get("absent")
+    except KeyError:
+        Variable.set("number", 5)
+        return [Variable.get("number"), Variable.get("absent", default_var=None), Variable.setdefault("first", "1")]
+
+
 def database():
     sqlalchemy = importlib.import_module("sqlalchemy")  # the image has it, and the test must install nothing
 
@@ -80,6 +88,7 @@ with DAG("meanings_of_2", start_date=datetime(2026, 1, 1), schedule_interval="0 
     pulling = PythonOperator(task_id="pull", python_callable=pull, trigger_rule="none_failed_or_skipped")
     start >> single >> first >> second >> pulling
     pulling >> PythonOperator(task_id="context", python_callable=context)
+    pulling >> PythonOperator(task_id="variables", python_callable=variables)
     shown = "{{ dag_run.run_type }} {{ dag_run.state }} {{ '.' in ti.state | string }}"
     pulling >> BashOperator(task_id="shell", bash_command=f"echo $AIRFLOW_CTX_EXECUTION_DATE {shown}")
     branch = BranchPythonOperator(task_id="branch", python_callable=lambda: "chosen")

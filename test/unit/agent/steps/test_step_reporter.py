@@ -86,6 +86,15 @@ async def test_a_program_that_started_early_gets_its_input_when_its_attempt_begi
     assert (seen, (node.directory / INPUT).read_text()) == ([False] * 3, '{"rows": 1}')
 
 
+async def test_a_program_that_ends_before_its_input_has_not_done_its_step(node, monkeypatch):
+    main = Container(name="main", env=(EnvVar(step_jobs.EARLY_VARIABLE, "true"),))
+    node.assigned, sent = Assignment("r", spec=replace(SPEC, containers=(main,))), []
+    monkeypatch.setattr(node.reporter, "call", lambda method, request: asyncio.sleep(0, sent.append(request)))
+    node.reports.put("r", ReplicaStatus(phase=ReplicaPhase.SUCCEEDED))
+    await eventually(lambda: sent)
+    assert sent[0].problem == "InputNotRead"
+
+
 async def test_the_files_of_an_attempt_that_was_given_up_are_not_stored(node):
     node.ended = True
     node.reports.put("r", ReplicaStatus(phase=ReplicaPhase.SUCCEEDED))

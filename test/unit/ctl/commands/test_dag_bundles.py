@@ -188,6 +188,13 @@ def test_a_link_does_not_bring_a_file_that_is_left_out(tmp_path, target):
     assert "outside the project: include/shared.py" in "".join(summary.notes(bundle, {}))
 
 
+def test_keys_in_airflows_own_directories_stay_out_and_other_passwords_are_named(tmp_path):
+    files = {"include/aws.cfg": "aws_secret_access_key = " + "x" * 40, "include/k8s.yaml": "kind: Secret"}
+    bundle = project(tmp_path, files | {"dags/a.py": DAG, "dags/db.yaml": "password: heron-1234"})
+    assert set(bundle.code()) == {"dags/a.py", "dags/db.yaml"}
+    assert "seem to have credentials: dags/db.yaml;" in "".join(summary.notes(bundle, {}))
+
+
 def test_beside_airflows_directories_only_what_git_tracks_is_taken(tmp_path):
     write(tmp_path, {"dags/a.py": DAG, "data/seed.csv": ""})
     git(tmp_path, "init", "add .")

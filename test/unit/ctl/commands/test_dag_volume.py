@@ -21,9 +21,9 @@ AT = ("dags/a.py", 7)
 QUOTA = "{apiVersion: cloudless.dev/v1, kind: Quota, metadata: {name: q}, spec: {hard: {limits.memory: 1Gi}}}"
 
 
-def compiled(**job):
+def compiled(image="dags:1", **job):
     findings, dag = Findings(), Dag("a", AT[0], AT, (Task("t", AT, job=job),))
-    ((_, manifest),) = compile_dags(Description((dag,)), findings, image="dags:1", code_of=lambda _: "")
+    ((_, manifest),) = compile_dags(Description((dag,)), findings, image=image, code_of=lambda _: "")
     parsed = parse([Source("a.json", json.dumps(manifest))], namespace="default")
     assert not parsed.problems
     document = dataclasses.replace(parsed.rest[0], file="/home/ann/My shop/dags/daily/a.py")
@@ -80,12 +80,28 @@ def test_no_dag_is_replaced_by_one_that_the_node_of_its_files_cannot_start(ctl):
         with_workspace(ctl.app(), compiled()[0])
 
 
+def store(ctl, parsed):
+    fitted = with_workspace(ctl.app(), parsed)
+    request = workflow_pb2.PutWorkflowRequest(spec=to_proto(fitted.rest[-1].spec, workflow_pb2.WorkflowSpec))
+    request.metadata.name, request.metadata.namespace = "a", "default"
+    rpc.PutWorkflow(ctl.app().client, request)
+    return fitted
+
+
+def test_a_return_to_earlier_files_is_a_later_version_and_the_same_files_are_the_same(ctl):
+    def applied(image):
+        return int(
+            {each.name: each.value for each in task_of(store(ctl, compiled(image)[0])).env}[layout.APPLIED_VARIABLE]
+        )
+
+    lend(ctl, 2**40)
+    first, again, second, back = map(applied, ("dags:1", "dags:1", "dags:2", "dags:1"))
+    assert first == again < second < back
+
+
 def test_an_older_image_keeps_its_mounts_and_is_reported(ctl):
     def reasons(parsed):
-        document = with_workspace(ctl.app(), parsed).rest[-1]
-        request = workflow_pb2.PutWorkflowRequest(spec=to_proto(document.spec, workflow_pb2.WorkflowSpec))
-        request.metadata.name, request.metadata.namespace = "a", "default"
-        rpc.PutWorkflow(ctl.app().client, request)
+        store(ctl, parsed)
         return ctl("get", "problems", "-o", "json").out
 
     lend(ctl, 2**40)
