@@ -66,6 +66,7 @@ class StepJobController(LeaderLoop):
         self._over_quota: dict[str, OrderedDict[RunKey, None]] = {}  # by namespace: runs that wait to create a job
         self._busy: dict[WorkloadKey, Action] = {}
         self._early: set[WorkloadKey] = set()
+        self._unplaced: dict[str, set[str]] = {}  # by namespace: the replicas of begun attempts that wait for a node
         self._watch: Watch[State] | None = None  # open only while there is work, so that other fabrics pay nothing
         self._watching: asyncio.Task[None] | None = None
         self._in_doubt = False  # a failed proposal may still create a job, so the watch stays open
@@ -105,6 +106,7 @@ class StepJobController(LeaderLoop):
         if self._watch is not None:
             self._watch.close()
             self._watch = None
+        self._unplaced.clear()
 
     def _catch_up(self) -> None:
         state = self._store.snapshot.state
@@ -117,6 +119,7 @@ class StepJobController(LeaderLoop):
                             self._note_workload(state, (change.namespace, change.key))
                         elif change.kind == "replica":
                             self._note_replica(state, change.key)
+                            self._note_placement(state, change.namespace, change.key)
                         elif change.kind == "node":  # it may have paused, slept or returned
                             for replica_id in state.replicas_by_node.get(change.key, ()):
                                 self._note_replica(state, replica_id)
@@ -146,6 +149,19 @@ class StepJobController(LeaderLoop):
         replica = state.replicas.get(replica_id)
         if replica is not None and (run := self._runs.get((replica.namespace, replica.workload))) is not None:
             self._dirty.add(replica.namespace, run)
+
+    def _note_placement(self, state: State, namespace: str, replica_id: str) -> None:
+        replica, unplaced = state.replicas.get(replica_id), self._unplaced.setdefault(namespace, set())
+        job = replica and state.workloads.get((namespace, replica.workload))
+        if replica and job and job.spec.step is not None and not replica.node_id and not retries.is_early(job):
+            unplaced.add(replica_id)
+        else:
+            unplaced.discard(replica_id)
+        if not unplaced:
+            del self._unplaced[namespace]
+
+    def _is_crowded(self, namespace: str) -> bool:
+        return namespace in self._unplaced
 
     def _start(self, term: int) -> None:
         """Begins actions within each namespace's share of the slots. Runs that have waited for a quota come first."""
@@ -187,7 +203,8 @@ class StepJobController(LeaderLoop):
         found, names = self._engine.live(*key), self._jobs.get(key, ())
         if found is not None:
             may_start = len(self._early) + len(self._busy) < EARLY_JOBS_MAX
-            yield from early.plan(state, *found, names, now_ms=self._store.now_ms(), may_start=may_start)
+            now_ms, is_crowded = self._store.now_ms(), self._is_crowded(key[0])
+            yield from early.plan(state, *found, names, now_ms=now_ms, may_start=may_start, is_crowded=is_crowded)
         yield from plan.plan(state, key[0], None if found is None else (graph_of(found[0]), found[1]), names)
 
     async def _work(self, key: RunKey, action: Action, term: int) -> None:

@@ -49,24 +49,31 @@ class StartEarly:
 
 
 def plan(
-    state: State, version: WorkflowVersion, run: Run, names: Collection[str], *, now_ms: int, may_start: bool
+    state: State,
+    version: WorkflowVersion,
+    run: Run,
+    names: Collection[str],
+    *,
+    now_ms: int,
+    may_start: bool,
+    is_crowded: bool,
 ) -> Iterator[StartEarly | Annotate | Remove]:
-    """Decides about the early jobs of a live run. `names` are those of all the run's jobs."""
+    """Decides about the early jobs of a live run. `names` are those of all the run's jobs. `is_crowded`: a step of
+    the namespace waits for a node, and no early job may keep it from one."""
     records = [state.workloads[version.namespace, name] for name in names]
     waiting = [job for job in records if retries.is_early(job)]
     if not waiting and not (may_start and len(run.tokens) <= _TOKENS_MAX and _MARK in version.spec):
         return
     attempts = {jobs.name_of(run, token): token for token in _attempts(version, run)}
-    is_blocked = any(_waits_for_node(state, version.namespace, name) for name in attempts)
     for job in (job for job in waiting if not job.deleting):
         assert job.spec.step is not None
         name = job.metadata.name
         if (token := attempts.get(name)) is not None:
             is_usable = _is_usable(state, job, _put(state, version, run, token, now_ms))
             yield Annotate(name, jobs.placement_hints(run, token)) if is_usable else Remove(name)
-        elif job.spec.step.token <= run.header.last_id or not attempts or is_blocked or _is_overdue(job, now_ms):
+        elif job.spec.step.token <= run.header.last_id or not attempts or is_crowded or _is_overdue(job, now_ms):
             yield Remove(name)
-    if waiting or is_blocked or len(attempts) != 1 or schema_of_all(state) < _SCHEMA:
+    if waiting or is_crowded or len(attempts) != 1 or schema_of_all(state) < _SCHEMA:
         return
     ((name, current),) = attempts.items()
     # Half the limit, so that a job which has waited in vain is not started again.
@@ -117,10 +124,6 @@ def _is_usable(state: State, job: WorkloadRecord, wanted: PutWorkload | None) ->
         return False
     replicas = state.replicas_of(job.metadata.namespace, job.metadata.name)
     return not loss(state, job) and not any(replica.status.phase in ENDED for replica in replicas)
-
-
-def _waits_for_node(state: State, namespace: str, name: str) -> bool:
-    return any(not replica.node_id for replica in state.replicas_of(namespace, name))
 
 
 def _is_overdue(job: WorkloadRecord, now_ms: int) -> bool:

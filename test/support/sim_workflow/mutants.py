@@ -91,8 +91,8 @@ MUTANTS: Final = (
         "an early job is kept for whichever step gets its token",
         (
             "coordinator.workflows.jobs.early:plan",
-            "is_blocked or _is_overdue(job, now_ms):\n            yield Remove(name)",
-            "is_blocked or _is_overdue(job, now_ms):\n            yield Annotate(name, {})",
+            "is_crowded or _is_overdue(job, now_ms):\n            yield Remove(name)",
+            "is_crowded or _is_overdue(job, now_ms):\n            yield Annotate(name, {})",
         ),
         "runs another step",
         replace(_CALM, early_starts=True, start_pause_s=10.0),

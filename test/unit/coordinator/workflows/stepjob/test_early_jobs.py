@@ -52,7 +52,7 @@ class Chain:
 @pytest.fixture
 async def chain(tmp_path, monkeypatch):
     monkeypatch.setattr(early, "WAIT_MS_MAX", 3_600_000)
-    monkeypatch.setattr(early, "_waits_for_node", lambda *_: False)
+    monkeypatch.setattr(controller.StepJobController, "_is_crowded", lambda *_: False)  # no job gets a node here
     async with (
         running_coordinator(tmp_path) as coordinator,
         AsyncClient(contexts.load(coordinator.admin_context).get(), timeout_s=60) as client,
@@ -103,7 +103,7 @@ async def test_an_early_job_goes_beside_a_long_step_and_with_its_run(chain, monk
     await chain.jobs(a=False)
 
 
-async def test_an_early_job_takes_no_capacity_from_one_that_waits_for_a_node(chain, monkeypatch):
+async def test_an_early_job_takes_no_capacity_from_any_step_that_waits_for_a_node(chain, monkeypatch):
     monkeypatch.setattr(controller, "_EARLY_CHECK_S", 0.05)
     await chain.start()
     await chain.jobs(a=False, b=True)
