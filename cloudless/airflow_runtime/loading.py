@@ -11,6 +11,8 @@ from typing import Any
 from airflow.sdk import DAG
 from airflow.sdk.definitions._internal.contextmanager import DagContext
 
+from . import own_code
+
 
 def dags_in(file: str) -> list[Any]:
     """Raises whatever the file raises."""
@@ -18,7 +20,7 @@ def dags_in(file: str) -> list[Any]:
     stem = os.path.splitext(os.path.basename(file))[0].replace(".", "_").replace("-", "_")
     # Operators recognise a DAG's module by this prefix.
     name = f"unusual_prefix_{hashlib.sha256(os.fsencode(file)).hexdigest()[:40]}_{stem}"
-    spec = importlib.util.spec_from_file_location(name, path)
+    spec = importlib.util.spec_from_file_location(name, path, loader=own_code.loader_of(name, path))
     assert spec is not None
     assert spec.loader is not None
     module = sys.modules[name] = importlib.util.module_from_spec(spec)

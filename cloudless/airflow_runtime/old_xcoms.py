@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from types import SimpleNamespace
 from typing import Any
 
@@ -41,7 +42,10 @@ def install(version: str) -> None:
         if task_ids is None:
             if run["dag_id"] != ti.dag_id:
                 raise ValueError("xcom_pull needs task_ids for another DAG's XComs")
-            task_ids = next(filter(stored, own.latest_first(key)), ti.task_id)
+            holders = list(filter(stored, own.latest_first(key)))
+            if len(holders) > 1 and any(-1 not in stored(each) for each in holders):
+                sys.stderr.write("warning: xcom_pull may differ from Airflow 2 beside mapped tasks; give it task_ids\n")
+            task_ids = next(iter(holders), ti.task_id)
         if "map_indexes" in options:
             return pull(ti, task_ids, dag_id, key, include_prior_dates, **options)
         if not isinstance(task_ids, str):

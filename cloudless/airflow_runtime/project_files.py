@@ -1,4 +1,4 @@
-"""Keeps the project's directory in the workspace at the version of the task's image, and leaves the files of tasks."""
+"""Keeps the project's directory in the workspace at its newest version, and leaves the files of tasks."""
 
 from __future__ import annotations
 
@@ -10,13 +10,12 @@ import os
 import shutil
 import sys
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple, TextIO
 
 _OWN = ".cloudless"
 _VERSIONS_MAX = 1000
-_WAIT_S = 0.5
 
 
 def shared_directory(path: Path) -> Path:
@@ -41,16 +40,14 @@ class Version(NamedTuple):
     """The project in a task's image."""
 
     image: str
-    applied: int = 0  # orders the versions of a project, also after a return to earlier files
+    applied_ms: int = 0  # orders the versions of a project, also after a return to earlier files
     is_whole: bool = True  # False: single DAG files, which share the directory with others
-    dag_files: Collection[str] = ()
 
 
 class ProjectFiles:
     """`source` is the project in the image. The record has each installed file's digest, size and time.
 
-    As on one machine, all tasks see the files that were applied last. Only its Python files are put back for a task of
-    an older version, because a run keeps the code that it started with.
+    As on one machine, the directory has the files that were applied last, and a task of an older version changes none.
     """
 
     def __init__(self, source: Path, target: Path, replaced: Path) -> None:
@@ -58,25 +55,19 @@ class ProjectFiles:
         self._own = shared_directory(target / _OWN)
         self._loading, self._running = shared_file(self._own / "loading"), shared_file(self._own / "running")
 
-    def install(self, version: Version) -> None:
-        """No other task changes the version until `loaded`. Raises OSError."""
-        fcntl.flock(self._running, fcntl.LOCK_UN)
+    def install(self, version: Version) -> bool:
+        """Returns whether the directory has a newer version. No task changes it until `loaded`. Raises OSError."""
         fcntl.flock(self._loading, fcntl.LOCK_SH)
-        has_waited = False
-        while not _is_installed(self._record(), version):
+        while self._is_outdated(self._record(), version):
             fcntl.flock(self._loading, fcntl.LOCK_EX)
-            if self._must_wait(record := self._record(), version):
-                fcntl.flock(self._loading, fcntl.LOCK_UN)
-                if not has_waited:
-                    sys.stderr.write("note: waiting for the running tasks of a newer version of the project\n")
-                has_waited = True
-                time.sleep(_WAIT_S)
-            elif not _is_installed(record, version):
+            if self._is_outdated(record := self._record(), version):
                 self._update(record, version)
             fcntl.flock(self._loading, fcntl.LOCK_SH)  # not atomic, hence the loop
-        if self._record()["obsolete"]:
+        record = self._record()
+        if record["obsolete"] and record["version"] == version.image:
             self._remove_obsolete()
         fcntl.flock(self._running, fcntl.LOCK_SH)
+        return _is_older(record, version)
 
     def loaded(self) -> None:
         fcntl.flock(self._loading, fcntl.LOCK_UN)
@@ -86,22 +77,10 @@ class ProjectFiles:
         self._loading.close()
         self._running.close()
 
-    def _must_wait(self, record: dict[str, Any], version: Version) -> bool:
-        """Whether this version would put older code under a running task. DAG files are read only under the lock."""
-        if not _is_older(record, version) or record["version"] == version.image or self._is_idle():
-            return False
-        modules = (name for name in self._shipped() if name.endswith(".py") and name not in version.dag_files)
-        files = record["files"]
-        return any(name in files and files[name][0] != _digest(self._source / name) for name in modules)
-
-    def _is_idle(self) -> bool:
-        """Whether no task runs in the project."""
-        try:
-            fcntl.flock(self._running, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return False
-        fcntl.flock(self._running, fcntl.LOCK_UN)
-        return True
+    def _is_outdated(self, record: dict[str, Any], version: Version) -> bool:
+        if _is_older(record, version):
+            return not version.is_whole and any(name not in record["files"] for name in self._shipped())
+        return bool(record["version"] != version.image or version.applied_ms > record.get("applied", 0))
 
     def _record(self) -> dict[str, Any]:
         try:
@@ -118,45 +97,64 @@ class ProjectFiles:
         partial.replace(self._own / "files-1.json")
 
     def _update(self, record: dict[str, Any], version: Version) -> None:
-        files, is_older = record["files"], _is_older(record, version)
+        files, shipped = record["files"], list(self._shipped())
+        if is_older := _is_older(record, version):  # of single files, which those of another DAG had displaced
+            shipped = [name for name in shipped if name not in files]
+        else:
+            # The images of release 0.3 read `seen`, and drop `newest` and `applied`.
+            seen = list(dict.fromkeys([*record["seen"], version.image]))[-_VERSIONS_MAX:]
+            applied_ms = max(version.applied_ms, record.get("applied", 0))
+            record |= {"version": version.image, "seen": seen, "newest": version.image, "applied": applied_ms}
+            record["obsolete"] = sorted(files.keys() - shipped)
+        digests = {name: _digest(self._source / name) for name in shipped}
+        changed = [name for name in shipped if files.get(name, [""])[0] != digests[name]]
+        # A task that lists a directory must not find a withdrawn file. Modules stay for the tasks that still run.
+        withdrawn = [x for x in record["obsolete"] if version.is_whole and not is_older and not x.endswith(".py")]
+        # After an interruption, these may be of either version.
+        files |= {name: ["", *files.get(name, [""])[1:]] for name in (*changed, *withdrawn)}
         self._store(record | {"version": None})
-        shipped = list(self._shipped())
-        for name in shipped:
-            if not is_older or name.endswith(".py") or not (version.is_whole or name in files):
-                self._install_file(name, files)
-        obsolete = set(record["obsolete"]) - set(shipped) if is_older else files.keys() - shipped
-        if version.is_whole and not is_older:  # a task that lists a directory must not find a withdrawn file
-            for name in [each for each in obsolete if not each.endswith(".py")]:
-                self._remove_unchanged(name, files)
-                obsolete.remove(name)
-        if not is_older:
-            record |= {"newest": version.image, "applied": max(version.applied, record.get("applied", 0))}
-        # The images of release 0.3 read `seen`, and drop `newest` and `applied`.
-        seen = list(dict.fromkeys([*record["seen"], version.image]))[-_VERSIONS_MAX:]
-        self._store(record | {"version": version.image, "seen": seen, "files": files, "obsolete": sorted(obsolete)})
+        for name in withdrawn:
+            self._remove_unchanged(name, files)
+        record["obsolete"] = sorted(set(record["obsolete"]) - set(withdrawn))
+        self._make_directories()
+        for name in changed:
+            files[name] = [digests[name], *self._install_file(name, digests[name], files[name][1:], version)]
+        self._store(record)
 
-    def _install_file(self, name: str, files: dict[str, list[Any]]) -> None:
-        digest, known, found = _digest(self._source / name), files.get(name), _facts(self._target / name)
-        if known and known[0] == digest:
-            return
-        if found and (not known or known[1:] != found) and _digest(self._target / name) != digest:
+    def _install_file(self, name: str, digest: str, installed: list[int], version: Version) -> list[int]:
+        """Returns the size and time of the copy. `installed` has those of the previous one."""
+        target = self._target / name
+        if (found := _facts(target)) and found != installed and _digest(target) != digest:
+            # The files are copied when the version's first task starts, which may be long after the apply.
+            if found[1] > version.applied_ms * 10**6 > 0 and target.is_file() and target.suffix != ".py":
+                sys.stderr.write(f"note: {name} stays, because it was written after the project was applied\n")
+                return []
             self._set_aside(name)
         self._copy(name)
-        files[name] = [digest, *_facts(self._target / name)]
+        return _facts(target)
 
     def _remove_unchanged(self, name: str, files: dict[str, list[Any]]) -> None:
-        if files[name][1:] == _facts(self._target / name):
-            (self._target / name).unlink()
+        if files[name][1:] == (found := _facts(self._target / name)):
+            if found:
+                (self._target / name).unlink()
             del files[name]
 
-    def _shipped(self) -> Iterator[str]:
-        """Also makes the directories. A task's own volume in the project gets no files."""
+    def _walk(self) -> Iterator[tuple[Path, list[str]]]:
+        """Yields each directory with its files. A task's own volume in the project gets none."""
         for directory, inner, names in os.walk(self._source):
             here = Path(directory).relative_to(self._source)
-            shared_directory(self._target / here)
             links = [each for each in inner if os.path.islink(os.path.join(directory, each))]
             inner[:] = [x for x in inner if x != "__pycache__" and not os.path.ismount(self._target / here / x)]
-            yield from (str(here / x) for x in (*names, *links) if not os.path.ismount(self._target / here / x))
+            yield here, [name for name in (*names, *links) if not os.path.ismount(self._target / here / name)]
+
+    def _shipped(self) -> Iterator[str]:
+        return (str(directory / name) for directory, names in self._walk() for name in names)
+
+    def _make_directories(self) -> None:
+        for directory, _ in self._walk():
+            if os.path.lexists(target := self._target / directory) and not target.is_dir():
+                self._set_aside(str(directory))
+            shared_directory(target)
 
     def _copy(self, name: str) -> None:
         target, partial = self._target / name, self._own / "partial"
@@ -190,11 +188,7 @@ class ProjectFiles:
 
 
 def _is_older(record: dict[str, Any], version: Version) -> bool:
-    return version.image != record.get("newest") and version.applied < record.get("applied", 0)
-
-
-def _is_installed(record: dict[str, Any], version: Version) -> bool:
-    return record["version"] == version.image and version.applied <= record.get("applied", 0)
+    return bool(version.image != record.get("newest") and version.applied_ms < record.get("applied", 0))
 
 
 def _facts(path: Path) -> list[int]:

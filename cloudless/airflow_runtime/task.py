@@ -101,7 +101,7 @@ def _store(output: dict[str, Any] | None) -> int:
 
 def _supervisor(given: dict[str, Any]) -> Supervisor | None:
     if workspace.mounted():
-        workspace.link_named_programs(given["file"])
+        workspace.add_named_programs(given["file"])
     dag = {each.dag_id: each for each in loading.dags_in(given["file"])}.get(given["dag"])
     if space := workspace.mounted():
         space.loaded()

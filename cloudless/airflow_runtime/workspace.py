@@ -10,6 +10,7 @@ import importlib
 import json
 import os
 import re
+import shlex
 import shutil
 import site
 import sys
@@ -18,7 +19,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
-from . import PROJECT, PROJECT_SOURCE, layout
+from . import PROJECT, PROJECT_SOURCE, layout, own_code
 from .environment import MANIFEST
 from .project_files import ProjectFiles, Version, shared_directory, shared_file
 
@@ -40,9 +41,10 @@ class Workspace:
         self._project: ProjectFiles | None = None
 
     def install_project(self, version: Version) -> None:
-        """It stays at that version until `loaded`."""
+        """The directory keeps its version until `loaded`. If that is newer, the task imports its image's code."""
         self._project = self._project or ProjectFiles(Path(PROJECT_SOURCE), Path(PROJECT), self.root / "replaced")
-        self._project.install(version)
+        if self._project.install(version):
+            own_code.install()
 
     def loaded(self) -> None:
         if self._project:
@@ -113,7 +115,7 @@ def prepare() -> None:
     if space := mounted():
         stated = json.loads(Path(__file__).with_name(MANIFEST).read_bytes())
         image, applied = os.environ.get(layout.IMAGE_VARIABLE, ""), int(os.environ.get(layout.APPLIED_VARIABLE, "0"))
-        space.install_project(Version(image, applied, stated["is_whole"], stated["dag_files"]))
+        space.install_project(Version(image, applied, stated["is_whole"]))
         space.enter()
 
 
@@ -128,13 +130,15 @@ def begin_task() -> None:
     importlib.invalidate_caches()
 
 
-def link_named_programs(dag_file: str) -> None:
+def add_named_programs(dag_file: str) -> None:
     """Puts a program such as dbt where Airflow's official image has it, if the DAG file names it by that path."""
-    for path in map(Path, _OFFICIAL_PROGRAM.findall(Path(dag_file).read_text("utf-8", "replace"))):
+    for path in map(Path, _OFFICIAL_PROGRAM.findall(Path(PROJECT_SOURCE, dag_file).read_text("utf-8", "replace"))):
         if not path.exists() and (real := shutil.which(path.name)):
-            with contextlib.suppress(OSError):  # another task was faster, or the command then says what is missing
-                (shared_directory(path.parent) / path.name).unlink(missing_ok=True)
-                path.symlink_to(real)
+            with contextlib.suppress(OSError):  # the command then says what is missing
+                partial = shared_directory(path.parent) / f".{os.urandom(8).hex()}"
+                partial.write_text(f'#!/bin/sh\nexec {shlex.quote(real)} "$@"\n', encoding="utf-8")
+                partial.chmod(0o755)
+                partial.replace(path)
 
 
 def in_shared_memory() -> list[str]:

@@ -129,3 +129,32 @@ def test_no_run_leaves_out_a_new_task_and_a_cancelled_task_unwinds_at_once(airfl
     assert "called back" not in fabric.ctl("logs", run, "work").stdout
     run = fabric.ctl("run", "workflow/official", "--wait", "-o", "name").stdout.strip()
     assert " 42 " in fabric.ctl("logs", run, "call").stdout
+
+
+VERSIONED = """
+from pathlib import Path
+from airflow.sdk import DAG, task
+from rates import RATE
+
+with DAG("versioned"):
+    task(lambda: print("saw", {0}, RATE, Path(__file__).with_name("rate.txt").read_text(), "end"), task_id="look")()
+"""
+
+
+@pytest.mark.soak
+def test_an_old_run_keeps_its_code_and_sees_the_newest_files(airflow_fabric, tmp_path):
+    fabric, _ = airflow_fabric
+    (dags := tmp_path / "versioned/dags").mkdir(parents=True)
+
+    def run_version(number):
+        (dags / "versioned.py").write_text(VERSIONED.format(number))
+        (dags / "rates.py").write_text(f"RATE = {number}")
+        (dags / "rate.txt").write_text(str(number))
+        fabric.ctl("apply", "-f", str(dags / "versioned.py"))
+        return fabric.ctl("run", "workflow/versioned", "--wait", "-o", "name").stdout.strip()
+
+    first, second = map(run_version, (1, 2))
+    assert "saw 2 2 2 end" in fabric.ctl("logs", second, "look").stdout
+    fabric.ctl("workflow", "rerun", first, "--from", "look", "--wait")
+    assert "saw 1 1 2 end" in fabric.ctl("logs", first, "look").stdout
+    assert "saw 1 1 1 end" in fabric.ctl("logs", run_version(1), "look").stdout

@@ -18,6 +18,7 @@ from cloudless.airflow_runtime.workspace import Workspace
 from cloudless.observe import redaction
 
 DAY_S = 86_400
+LATER_MS = 4 * 10**12  # versions are applied after every write of a test
 
 
 def texts(root):
@@ -38,7 +39,7 @@ def start(tmp_path):
     def started(version, files, applied=None, **more):
         write(tmp_path / version, files)
         task = ProjectFiles(tmp_path / version, tmp_path / "project", tmp_path / "replaced")
-        task.install(Version(version, applied or int(version[1:]), **more))
+        task.install(Version(version, LATER_MS + (applied or int(version[1:])), **more))
         task.loaded()
         return task
 
@@ -62,7 +63,7 @@ def test_a_file_that_both_changed_is_set_aside_once(start, tmp_path, capsys):
     assert "replaces db" in capsys.readouterr().err
     write(tmp_path / "project", {"db": "more rows"})
     start("v1", {}).close()
-    assert texts(tmp_path / "project") == {"a.py": "1", "db": "more rows"}
+    assert texts(tmp_path / "project") == {"a.py": "2", "db": "more rows"}
 
 
 def test_a_running_task_keeps_the_files_that_a_new_version_lacks(start, tmp_path):
@@ -74,17 +75,66 @@ def test_a_running_task_keeps_the_files_that_a_new_version_lacks(start, tmp_path
     assert texts(tmp_path / "project") == {"a.py": "2"}
 
 
-def test_an_old_run_gets_its_code_and_the_newest_data_and_a_return_to_its_files_restores_them(start, tmp_path):
-    old = {"a.py": "1", "rows": "sample 1", "withdrawn.csv": ""}
+def test_an_old_run_changes_no_file_and_a_return_to_its_version_restores_them(start, tmp_path):
+    old, new = {"a.py": "1", "rows": "sample 1", "withdrawn.csv": ""}, {"a.py": "2", "rows": "sample 2", "new.csv": ""}
     running = start("v1", old)
     write(tmp_path / "project", {"rows": "fresh"})
-    start("v2", {"a.py": "2", "rows": "sample 2", "new.csv": ""}).close()
-    assert texts(tmp_path / "project") == {"a.py": "2", "rows": "sample 2", "new.csv": ""}
+    start("v2", new).close()
+    assert texts(tmp_path / "project") == new
     running.close()
     start("v1", {}).close()
-    assert texts(tmp_path / "project") == {"a.py": "1", "rows": "sample 2", "new.csv": ""}
+    assert texts(tmp_path / "project") == new
     start("v1", {}, applied=3).close()
     assert texts(tmp_path / "project") == old
+
+
+def test_a_write_after_the_apply_stays_when_the_versions_first_task_starts(start, tmp_path):
+    start("v1", {"mark": "1", "rate": "1"}).close()
+    write(tmp_path / "project", {"mark": "before", "rate": "after"})
+    os.utime(tmp_path / "project/rate", (LATER_MS // 1000 + 60,) * 2)
+    start("v2", {"mark": "2", "rate": "2"}).close()
+    assert texts(tmp_path / "project") == {"mark": "2", "rate": "after"}
+
+
+def test_a_file_may_become_a_directory_and_an_interrupted_update_leaves_no_mixture(start, tmp_path, monkeypatch):
+    old, new = {"a.py": "1", "rate": "1", "thing": "1"}, {"a.py": "2", "rate": "2", "thing/x": "2"}
+    start("v1", old).close()
+    copy = ProjectFiles._copy
+
+    def fail_at_last(own, name):
+        if name == "thing/x":
+            own.close()
+            raise OSError("the disk is full")
+        copy(own, name)
+
+    with monkeypatch.context() as patched, pytest.raises(OSError, match="full"):  # noqa: PT012
+        patched.setattr(ProjectFiles, "_copy", fail_at_last)
+        start("v2", new)
+    start("v1", {}, applied=3).close()
+    assert texts(tmp_path / "project") == old
+    start("v2", {}, applied=4).close()
+    assert texts(tmp_path / "project") == new
+
+
+OLDER_TASK = """
+import inspect, sys
+from cloudless.airflow_runtime import own_code
+own_code.PROJECT, own_code.PROJECT_SOURCE = sys.argv[1:]
+sys.path.append(own_code.PROJECT)
+own_code.install()
+import generated, shop.deleted, shop.rates, loose.part
+print(shop.rates.rate(), shop.deleted.X, loose.part.X, generated.X, shop.rates.__file__, end=" ")
+print(inspect.getsource(shop.rates.rate))
+"""
+
+
+def test_a_task_of_an_older_version_imports_its_own_code_under_the_projects_paths(tmp_path):
+    write(tmp_path / "image", {"shop/__init__.py": "", "shop/deleted.py": "X = 1", "loose/part.py": "X = 1"})
+    write(tmp_path / "image", {"shop/rates.py": "def rate(): return 1"})
+    write(tmp_path / "now", {"shop/__init__.py": "", "shop/rates.py": "def rate(): return 2", "generated.py": "X = 7"})
+    command = [sys.executable, "-c", OLDER_TASK, tmp_path / "now", tmp_path / "image"]
+    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert said.strip() == f"1 1 1 7 {tmp_path}/now/shop/rates.py def rate(): return 1"
 
 
 def test_single_dag_files_in_one_directory_keep_each_others_files_while_they_run(start, tmp_path):
@@ -95,23 +145,6 @@ def test_single_dag_files_in_one_directory_keep_each_others_files_while_they_run
     start("v2", {}, is_whole=False).close()
     start("v1", {}, is_whole=False).close()
     assert "a.sql" in texts(tmp_path / "project")
-
-
-def test_a_task_of_an_older_version_waits_before_it_changes_the_code_of_a_running_one(start, tmp_path, monkeypatch):
-    start("v1", {"dag.py": "1", "script.py": "1"}).close()
-    running = start("v3", {"dag.py": "3", "script.py": "3"})
-    seen = []
-
-    def pause(_):
-        seen.append((tmp_path / "project/script.py").read_text())
-        start("v3", {}).close()  # further tasks of the newer version do not wait
-        running.close()
-
-    monkeypatch.setattr(time, "sleep", pause)
-    start("v2", {"dag.py": "2", "script.py": "3"}, dag_files=["dag.py"]).close()
-    assert seen == []
-    start("v1", {}).close()
-    assert (seen, (tmp_path / "project/script.py").read_text()) == (["3"], "1")
 
 
 @pytest.fixture
