@@ -101,6 +101,9 @@ class Exclusions:
         chain = (self._top / each for each in (inner, *inner.parents[:-1]))
         return next(filter(None, map(self.reason, chain)), "")
 
+    def is_tracked(self, path: Path) -> bool:
+        return path in self._tracked
+
     def is_untracked(self, path: Path) -> bool:
         """Whether git tracks the DAG files, but not this file or directory."""
         return self._dags in self._tracked and path not in self._tracked

@@ -190,7 +190,12 @@ class _Project:
                 continue
             is_asked = any(each.is_relative_to(path) for each in self._exclusions.asked)
             is_usual = is_marked and path.parent == home and path.name in _USUAL and path not in setup.foreign
-            if not is_limited or path.name in kept or path in self._exclusions.asked or (is_usual and _is_small(path)):
+            is_given = is_asked or path.name in kept or self._exclusions.is_tracked(path)
+            if not is_limited and not is_given and not self._exclusions.reason(path) and not _is_small(path):
+                found.left_out[path] = "large, and not in git"
+            elif (
+                not is_limited or path.name in kept or path in self._exclusions.asked or (is_usual and _is_small(path))
+            ):
                 self.add(path.name, path, wary=not is_limited and path.name not in kept)
             elif is_asked:
                 for each in sorted(each for each in self._exclusions.asked if each.is_relative_to(path)):
@@ -204,9 +209,9 @@ class _Project:
                 found.links.setdefault(f"/opt/{path.name}", path.name)
 
 
-def _is_small(directory: Path) -> bool:
+def _is_small(path: Path) -> bool:
     try:
-        return sum(each.stat().st_size for each in walk(directory)) < CODE_BYTES_MAX // 8
+        return sum(each.stat().st_size for each in ([path] if path.is_file() else walk(path))) < CODE_BYTES_MAX // 8
     except OSError:
         return False
 

@@ -195,6 +195,14 @@ def test_keys_in_airflows_own_directories_stay_out_and_other_passwords_are_named
     assert "seem to have credentials: dags/db.yaml;" in "".join(summary.notes(bundle, {}))
 
 
+def test_without_git_a_large_file_beside_the_dags_is_left_out_by_name(tmp_path):
+    with (tmp_path / "video.mp4").open("wb") as file:
+        file.truncate(2**30)
+    bundle = project(tmp_path, {"dags/a.py": DAG, "seed.csv": ""})
+    assert set(bundle.code()) == {"dags/a.py", "seed.csv"}
+    assert "video.mp4 (large, and not in git)" in "".join(summary.notes(bundle, {}))
+
+
 def test_beside_airflows_directories_only_what_git_tracks_is_taken(tmp_path):
     write(tmp_path, {"dags/a.py": DAG, "data/seed.csv": ""})
     git(tmp_path, "init", "add .")
