@@ -20,7 +20,7 @@ from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.rules import security as security_rules
 from cloudless.core.rules.file import is_file_volume
 from cloudless.core.rules.security import USERS_OF_A_NAMESPACE, sysctl_namespace
-from cloudless.core.rules.volume import mount_target, volume_mount_problem
+from cloudless.core.rules.volume import mount_target, root_mount, volume_mount_problem
 from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, SELinuxOptions, Ulimit
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
@@ -461,7 +461,9 @@ def _mounts(
     given = {volume.name for volume in sandbox.spec.volumes if is_file_volume(volume)}
     of_host = {volume.name for volume in sandbox.spec.volumes if volume.host_path is not None}
     targets = {mount_target(wanted.mount_path): wanted for wanted in container.volume_mounts}
-    targets.pop("/", None)  # see `volumes.root_volume`
+    persistent = {volume.name for volume in sandbox.spec.volumes if volume.persistent is not None}
+    if (root := root_mount(container)) is not None and root.name in persistent:
+        del targets["/"]  # see `volumes.root_volume`
     mounts = [each for each in mounts if each["destination"] not in targets]
     for target, wanted in sorted(targets.items()):  # parents before their submounts
         if why := volume_mount_problem(wanted.mount_path, is_host_path=wanted.name in of_host):
