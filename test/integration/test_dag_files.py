@@ -86,7 +86,7 @@ def test_unchanged_files_build_and_change_nothing(running):
 
 def test_refusals_name_file_and_line_and_nothing_is_applied(running, tmp_path, monkeypatch):
     head = "from airflow.sdk import DAG, task\n"
-    (tmp_path / "good.py").write_text(head + "DAG('good')\n")
+    (tmp_path / "good.py").write_text(head + "good = DAG('good')\n")
     (tmp_path / "package.py").write_text(head + "import a_missing_package\n")
     (tmp_path / "syntax.py").write_text(head + "\nwith DAG(:\n")
     (tmp_path / "user.py").write_text(head + "with DAG('u'):\n\n  task(lambda: 1, task_id='t', run_as_user='bob')()\n")

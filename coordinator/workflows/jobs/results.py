@@ -10,7 +10,7 @@ from cloudless.coordinator.workloads.core.records.runs import ENDED, ended_by_de
 from cloudless.core.model import Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.spec import StepAttempt
-from cloudless.errors import InvalidArgument, NotFound, Unavailable
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.workflow import step_jobs
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import Failure
@@ -45,10 +45,10 @@ def attempt_on(state: State, node_id: str, replica_id: str) -> tuple[Replica, St
 
 
 def require_begun(state: State, replica: Replica) -> None:
-    """Raises Unavailable (AttemptNotBegun) for the replica of an early job. Its node asks again until the attempt has
-    begun or the job is gone."""
+    """Raises FailedPrecondition (AttemptNotBegun) for the replica of an early job. Its node asks again until the
+    attempt has begun or the job is gone."""
     if retries.is_early(state.workloads.get((replica.namespace, replica.workload))):
-        raise Unavailable("the attempt of this job has not begun", reason=step_jobs.NOT_BEGUN)
+        raise FailedPrecondition("the attempt of this job has not begun", reason=step_jobs.NOT_BEGUN)
 
 
 def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.Complete | events.Fail | events.Lose:

@@ -15,7 +15,7 @@ from cloudless.api.v1 import step_job_pb2
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, EnvVar, StepAttempt, WorkloadSpec
-from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.errors import FailedPrecondition
 from cloudless.testing.waiting import eventually
 from cloudless.workflow import step_jobs
 
@@ -76,7 +76,7 @@ async def test_a_program_that_started_early_gets_its_input_when_its_attempt_begi
     async def input_of(replica_id):
         seen.append((node.directory / INPUT).exists())
         if len(seen) < 3:
-            raise Unavailable("not yet", reason=step_jobs.NOT_BEGUN)
+            raise FailedPrecondition("not yet", reason=step_jobs.NOT_BEGUN)
         return '{"rows": 1}'
 
     monkeypatch.setattr(node.reporter, "input_of", input_of)
