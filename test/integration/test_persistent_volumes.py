@@ -247,13 +247,21 @@ def test_a_large_directory_is_not_uploaded_over_files_that_were_restored(fabric:
         fabric.ctl("delete", "-f", str(tmp_path), "--volumes", "--wait")
 
 
-@pytest.mark.parametrize("host_users", [True, False])
-def test_replicas_share_a_root_in_which_the_images_files_are_read_only(fabric, tmp_path, host_users) -> None:
-    image, name = "cloudless.local/rooted:test", f"rooted-{host_users}".lower()
+def test_a_root_volume_in_a_user_namespace_refuses_writes_that_it_could_not_share(fabric) -> None:
+    name, work = "rooted-users", {"name": "data", "mountPath": "/work", "subPath": "work"}
+    context = {"hostUsers": False, "runAsUser": 0, "runAsNonRoot": False}
+    apply(fabric, manifest(name, mount={"mountPath": "/", "subPath": "root"}, mounts=[work], securityContext=context))
+    assert shell(fabric, name, "echo kept >/work/rows; cat /work/rows") == "kept"
+    assert "Read-only" in shell(fabric, name, "mkdir /new 2>&1; true")
+    fabric.ctl("delete", "workload", name, "--volumes", "--wait")
+
+
+def test_replicas_share_a_root_in_which_the_images_files_are_read_only(fabric, tmp_path) -> None:
+    image, name = "cloudless.local/rooted:test", "rooted"
     layer = [*map(directory, ("opt", "opt/tool", "work", "work/data", "empty")), Member("opt/tool/own", "the image's")]
     layer += [Member("work/data/hidden", ""), symlink("input", "/work/data"), symlink("opt/alias", "tool/own")]
     fabric.ctl("image", "import", str(write_image(tmp_path / "image.tar", image, layer, config={"User": "0"})))
-    more = {"replicas": 2, "securityContext": {"hostUsers": host_users}}
+    more = {"replicas": 2, "securityContext": {"hostUsers": True}}
     work = {"name": "data", "mountPath": "/work", "subPath": "work"}
     rooted = manifest(name, mount={"mountPath": "/", "subPath": "root"}, mounts=[work], **more)
     apply(fabric, rooted.replace(IMAGE, image))

@@ -304,7 +304,9 @@ class Planner:
         images: ImageStore,
         image: ResolvedImage,
     ) -> Plan:
-        if _runtime_class(sandbox, container).own_kernel:  # it would keep the writes to its root in its own overlay
+        # Another kernel would keep the writes to its root in its own overlay, and in a user namespace runc is denied
+        # access to the volume's directory when it prepares the root.
+        if _runtime_class(sandbox, container).own_kernel or self.sandboxes.users(sandbox.replica_id) is not None:
             return replace(plan, spec={**plan.spec, "root": {**plan.spec["root"], "readonly": True}})
         async with images.view(image) as mounts:
             arguments = (plan.spec, sandbox.replica_id, container, storage, RootFilesystem(mounts))
