@@ -51,7 +51,7 @@ def main(words: Sequence[str]) -> int:
 
 
 def _notices(files: Sequence[str]) -> Iterator[dict[str, Any]]:
-    """Of the DAG files, the project's modules that they have imported, and those that their tasks may import."""
+    """Yields compatibility warnings for the DAG files and the project modules that they or their tasks import."""
     _limit_time()
     loaded = {os.path.relpath(each) for each in map(_file_of, list(sys.modules.values())) if each}
     texts = {name: Path(name).read_text("utf-8-sig", "replace") for name in {*files, *loaded}}

@@ -78,7 +78,7 @@ class _Steps:
         return self._add(name, "form", {"schema": schema, **own}, fields)
 
     def approval(self, name: str, approvers: Sequence[_Text] | None = None, **fields: Any) -> StepBuilder:
-        """Also takes `title`, `notify` and `answer_by_link`."""
+        """Adds a step that waits for approval. `fields` may include `title`, `notify` and `answer_by_link`."""
         own = _taken(fields, "title", "notify", "answer_by_link")
         return self._add(name, "approval", _given(approvers=approvers) | own, fields)
 

@@ -105,11 +105,11 @@ class Bundle:
         return found | stated_settings.for_image(self.setup)
 
     def every_dag_file(self) -> list[Path]:
-        """Also those that are not applied now."""
+        """Returns the paths of the project's DAG files, including those that this command does not apply."""
         return sorted(_dag_files(self.root, self, has_manifests=False) if self.whole else []) or self.dag_files
 
     def all_dag_files(self) -> list[str]:
-        """Those in the image."""
+        """Returns the names of the DAG files that the image contains."""
         return [name for name in map(self.name_of, sorted(self.every_dag_file())) if name in self.code()]
 
     def ignore_syntax(self) -> str:

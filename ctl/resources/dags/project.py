@@ -97,8 +97,9 @@ class _Project:
         self._exclusions = Exclusions(setup.base, dags, setup.mounts.values(), self._limit)
 
     def add(self, name: str, path: Path, *, anywhere: bool = False, wary: bool = False) -> None:
-        """With `anywhere`, links may lead out of the repository. With `wary`, the project has not given the path to
-        Airflow, so more stays out."""
+        """Adds a file or directory to the image as `name`, or records why it is left out. With `anywhere`, links may
+        lead out of the repository. `wary` excludes more files, for a path that the project does not give to Airflow.
+        """
         if not os.path.exists(path):
             return
         real = path.resolve()
