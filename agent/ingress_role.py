@@ -116,7 +116,7 @@ class IngressRole:
         """Raises OSError."""
         if self._node is None:
             return []
-        from cloudless.agent.ingress import sleep
+        from cloudless.agent.ingress.configuration import sleep
 
         _, shown = await self._node.proxy.stats([f"show map {sleep.CLIENTS_MAP}"])
         wanted = {f"{asked.namespace}/{each}" for each in asked.services}

@@ -260,7 +260,7 @@ def _ipv6(config: AgentConfig, trust_domain: str) -> Embedding | None:
     """The replicas' IPv6 addressing; None if IPv6 is unavailable (`containerd.ipv6` says why)."""
     if not has_replica_networks(config) or (config.mesh.listen and config.mesh.mtu < IPV6_MTU_MIN):
         return None
-    from cloudless.agent.network.families import why_no_ipv6
+    from cloudless.agent.network.kernel.families import why_no_ipv6
 
     return None if why_no_ipv6() else Embedding(trust_domain)
 

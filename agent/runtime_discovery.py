@@ -18,8 +18,8 @@ import structlog
 from cloudless.agent.core.owner import Terms
 from cloudless.agent.device import System
 from cloudless.agent.device.power import is_android
-from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
+from cloudless.agent.images.registries.credentials import AskSecrets
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.owner.terms_file import pause_file, terms_file
@@ -31,8 +31,8 @@ from cloudless.agent.runtime_api import Runtime
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
-from cloudless.core import unsandboxed
-from cloudless.core.downward import NodeFacts
+from cloudless.core.containers import unsandboxed
+from cloudless.core.containers.downward import NodeFacts
 from cloudless.core.model import DeviceInfo, Feature, RuntimeInfo
 from cloudless.errors import CloudlessError, InvalidArgument, Unavailable
 from cloudless.host.files import write_private

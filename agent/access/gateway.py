@@ -14,8 +14,8 @@ import structlog
 
 from cloudless.agent.access import devices, names, rules, tunnel
 from cloudless.agent.access.devices import Devices
-from cloudless.agent.network import netfilter
 from cloudless.agent.network.addresses import gateway
+from cloudless.agent.network.kernel import netfilter
 from cloudless.agent.network.services import ServiceNetwork
 from cloudless.agent.overlay.port_mapping import PortMapper
 from cloudless.agent.paths import ACCESS_KEY_FILE, ACCESS_TABLE_FILE

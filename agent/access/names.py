@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import partial
 
 from cloudless.agent.access.devices import Devices
-from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import TTL_S, Referral, ServiceResolver
-from cloudless.agent.core.service_names import zone_of
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.service_dns import TTL_S, Referral, ServiceResolver
+from cloudless.agent.core.routing.service_names import zone_of
 from cloudless.agent.network.dns.resolver import Resolver
 
 

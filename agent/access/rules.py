@@ -19,8 +19,8 @@ from typing import Final, TypeAlias
 from cloudless.agent.access.devices import Devices
 from cloudless.agent.network import policies, ports
 from cloudless.agent.network.addresses import access_link, mesh_link
+from cloudless.agent.network.kernel.tables import Sets, Table
 from cloudless.agent.network.policies import Policies, Topology
-from cloudless.agent.network.tables import Sets, Table
 from cloudless.core.service import CatalogueService
 
 _PARTS: Final = ("arrival", "redirect", "input", "forward", "policies", "source")

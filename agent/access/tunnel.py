@@ -10,11 +10,12 @@ from typing import Final
 
 from cloudless.agent.access import rules, wireguard
 from cloudless.agent.access.devices import Devices
-from cloudless.agent.network import netfilter, nft, survey
+from cloudless.agent.network import survey
 from cloudless.agent.network.addresses import access_link, gateway
 from cloudless.agent.network.firewall import host_firewall
-from cloudless.agent.network.netlink import Netlink, Network
-from cloudless.agent.network.tables import Table, script
+from cloudless.agent.network.kernel import netfilter, nft
+from cloudless.agent.network.kernel.netlink import Netlink, Network
+from cloudless.agent.network.kernel.tables import Table, script
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.resources.access import keys
 

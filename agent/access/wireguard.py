@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.network import forwarding
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.agent.rootless import host as host_network
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import write_private

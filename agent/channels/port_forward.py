@@ -17,7 +17,7 @@ from cloudless.aio.flow import WINDOW_BYTES, Receipts
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.core.loopback import listening_port
+from cloudless.core.containers.loopback import listening_port
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 CONNECT_TIMEOUT_S: Final = 10.0

@@ -26,7 +26,7 @@ _TIMEOUT_S: Final = 60
 
 
 def containerd_features(config: AgentConfig) -> Sequence[Feature]:
-    from cloudless.agent.network.families import why_no_ipv6
+    from cloudless.agent.network.kernel.families import why_no_ipv6
     from cloudless.agent.runtime.containerd import host
     from cloudless.agent.runtime.containerd.image_store.images import this_platform
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from cloudless.agent.core import backoff, probes
 from cloudless.agent.core.model import ContainerFacts, ContainerTrack, Moment, Role, Stage
 from cloudless.agent.runtime_api import ContainerState, ContainerView
-from cloudless.core.container_stops import STOPPED_BY_USER
+from cloudless.core.containers.container_stops import STOPPED_BY_USER
 from cloudless.core.replacing import replace
 from cloudless.core.rules.defaults import MEMORY_LIMIT_FACTOR
 from cloudless.core.spec import (

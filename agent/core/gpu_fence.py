@@ -10,8 +10,8 @@ from typing import Final
 
 from cloudless.agent.core.model import ReplicaState, SandboxStage
 from cloudless.agent.core.volumes import may_run
-from cloudless.core.gpus import claim_of, contested
 from cloudless.core.model import Assignment
+from cloudless.core.nodes.gpus import claim_of, contested
 
 DEVICE_IN_USE: Final = "DeviceInUse"
 

@@ -18,8 +18,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from cloudless.core.leases import lease_ms, renewal_ms
 from cloudless.core.model import Assignment
+from cloudless.core.nodes.leases import lease_ms, renewal_ms
 
 LEASE_EXPIRED: Final = "LeaseExpired"
 REMOVED_LEASE_MS: Final = 24 * 3_600_000

@@ -83,7 +83,7 @@ class Terms:
     recovery_disk_bytes: int = 4 * 2**30
     cache_disk_bytes: int = 20 * 2**30
     allow_unsandboxed: bool = False
-    keep_secrets: str = "auto"  # sealed, never; see `core.offline_boot`
+    keep_secrets: str = "auto"  # sealed, never; see `core.nodes.offline_boot`
 
     @property
     def limits_capacity(self) -> bool:

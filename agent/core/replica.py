@@ -37,7 +37,7 @@ from cloudless.agent.core.reducer import (
     with_track,
 )
 from cloudless.agent.core.status import phase_of, status_of
-from cloudless.core.container_stops import STOPPED_BY_USER
+from cloudless.core.containers.container_stops import STOPPED_BY_USER
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 

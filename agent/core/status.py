@@ -8,7 +8,7 @@ from cloudless.agent.core.health_checks import UNHEALTHY
 from cloudless.agent.core.model import IMAGE_NOTED, ContainerTrack, ReplicaState, Role, SandboxStage, Stage
 from cloudless.agent.core.reducer import is_frozen, is_stopped
 from cloudless.core.batch import FROZEN
-from cloudless.core.container_stops import STOPPED_BY_USER
+from cloudless.core.containers.container_stops import STOPPED_BY_USER
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus
 from cloudless.core.translated.image_volumes import REQUESTED
 

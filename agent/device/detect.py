@@ -13,16 +13,16 @@ from cloudless.agent.device.system import System
 from cloudless.agent.images.this_platform import platform_of_machine
 from cloudless.agent.runtime.batch_shell import python_platform
 from cloudless.aio.clock import Clock, SystemClock
+from cloudless.batch.core.batch_names import PLATFORM_FEATURE, VERSIONS_FEATURE
 from cloudless.build import version
 from cloudless.config import AgentConfig
-from cloudless.core import platforms
 from cloudless.core.access import authority
 from cloudless.core.batch import FREEZE_FEATURE
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
+from cloudless.core.nodes import platforms
 from cloudless.core.rules.security import DEDICATED_FEATURE
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import InvalidArgument
-from cloudless.workflow.batch_names import PLATFORM_FEATURE, VERSIONS_FEATURE
 
 
 def _versions() -> str:

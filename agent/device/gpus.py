@@ -14,8 +14,8 @@ from typing import Final
 import structlog
 
 from cloudless.agent.device.system import System
-from cloudless.core.gpus import kind_of
 from cloudless.core.model import CdiDevice
+from cloudless.core.nodes.gpus import kind_of
 from cloudless.core.replacing import replace
 
 log = structlog.get_logger(__name__)

@@ -29,11 +29,11 @@ import cloudless
 from cloudless.agent import parts
 from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.runtime_api import Image
+from cloudless.batch.core import batch_names
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower import names as git_follower
 from cloudless.host.deferred_imports import deferred
 from cloudless.release.parts import providing
-from cloudless.workflow import batch_names
 from cloudless.workflow.engine.model import builtin
 
 with deferred("tarfile"):  # every agent asks `why_unavailable`, and few build the image
@@ -52,7 +52,7 @@ class Program:
     distributions: tuple[str, ...]
 
 
-_OWN: Final = ("aio", "api", "core", "host", "identity", "notifications", "workflow")
+_OWN: Final = ("aio", "api", "batch", "core", "host", "identity", "notifications", "workflow")
 _LIBRARIES: Final = ("grpcio", "protobuf", "jsonschema", "google-re2", "msgspec")
 PROGRAMS: Final = (
     Program(builtin.IMAGE, builtin.FEATURE, "builtin_worker", _OWN, (*_LIBRARIES, "httpx", "cronsim", "tzdata")),

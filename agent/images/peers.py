@@ -21,7 +21,7 @@ from prometheus_client import Counter
 from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, digest_of
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
-from cloudless.agent.images.registry import FRAME_BYTES, MISMATCH, mismatch
+from cloudless.agent.images.registries.registry import FRAME_BYTES, MISMATCH, mismatch
 from cloudless.agent.images.slow_source import ThroughputMonitor
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.flow import Receipts

@@ -15,15 +15,15 @@ from functools import partial
 from typing import Final, Protocol, runtime_checkable
 
 from cloudless.agent.images import reference as references
-from cloudless.agent.images.login import UNAUTHORIZED
 from cloudless.agent.images.missed_imports import MissedImports
 from cloudless.agent.images.platform_check import check_at_registry
 from cloudless.agent.images.pull_policy import MISSING, ImageManager, Store
 from cloudless.agent.images.pulls import Tell
 from cloudless.agent.images.reference import PullSecrets, Reference
-from cloudless.agent.images.registry import NOT_FOUND
+from cloudless.agent.images.registries.login import UNAUTHORIZED
+from cloudless.agent.images.registries.registry import NOT_FOUND
+from cloudless.agent.images.registries.transport import UNAVAILABLE
 from cloudless.agent.images.this_platform import this_platform
-from cloudless.agent.images.transport import UNAVAILABLE
 from cloudless.core.model import SignatureDemand
 from cloudless.core.rules.image import is_pinnable, pull_policy
 from cloudless.core.spec import Container, ImagePullPolicy

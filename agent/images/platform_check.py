@@ -6,7 +6,7 @@ from typing import Protocol, runtime_checkable
 
 from cloudless.agent.images.documents import BadDocument, Platform, parse_config, parse_document, parse_manifest
 from cloudless.agent.images.reference import PullSecrets, Reference
-from cloudless.agent.images.registry import BAD_MANIFEST, Registry
+from cloudless.agent.images.registries.registry import BAD_MANIFEST, Registry
 from cloudless.agent.images.selection import candidates, check_config
 from cloudless.errors import FailedPrecondition
 

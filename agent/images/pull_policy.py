@@ -17,12 +17,12 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.agent.images import reference as references
-from cloudless.agent.images.credentials import SECRETS_UNAVAILABLE
-from cloudless.agent.images.login import UNAUTHORIZED
 from cloudless.agent.images.pulls import NEXT_REPORT_S, Pulls, Tell
 from cloudless.agent.images.reference import PullSecrets, Reference
-from cloudless.agent.images.registry import NOT_FOUND, Registry
-from cloudless.agent.images.transport import UNAVAILABLE
+from cloudless.agent.images.registries.credentials import SECRETS_UNAVAILABLE
+from cloudless.agent.images.registries.login import UNAUTHORIZED
+from cloudless.agent.images.registries.registry import NOT_FOUND, Registry
+from cloudless.agent.images.registries.transport import UNAVAILABLE
 from cloudless.agent.images.trust import SignatureVerifier
 from cloudless.agent.runtime_api import Image
 from cloudless.core.model import SignatureDemand

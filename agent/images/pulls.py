@@ -18,10 +18,10 @@ from typing import Final, TypeAlias
 import structlog
 from prometheus_client import Counter, Histogram
 
-from cloudless.agent.images.login import UNAUTHORIZED
 from cloudless.agent.images.progress import PULLING, Progress
 from cloudless.agent.images.reference import Reference, parse
-from cloudless.agent.images.registry import BAD_MANIFEST, MISMATCH, NOT_FOUND
+from cloudless.agent.images.registries.login import UNAUTHORIZED
+from cloudless.agent.images.registries.registry import BAD_MANIFEST, MISMATCH, NOT_FOUND
 from cloudless.agent.images.selection import PLATFORM_MISSING
 from cloudless.agent.runtime_api import Image
 from cloudless.aio.backoff import exponential_delay

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from cloudless.agent.images.documents import Platform, choose_platform
-from cloudless.core.platforms import PLATFORM_MISSING as PLATFORM_MISSING
+from cloudless.core.nodes.platforms import PLATFORM_MISSING as PLATFORM_MISSING
 from cloudless.errors import FailedPrecondition
 
 _REMEDY: Final = "build the image for this platform, or add a node of one that it has"

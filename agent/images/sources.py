@@ -14,9 +14,9 @@ from typing import Final, TypeVar
 from cloudless.agent.images.peers import NO_NEIGHBOUR, Neighbours, Transfer
 from cloudless.agent.images.progress import MIRROR, NEIGHBOUR, REGISTRY, Progress
 from cloudless.agent.images.reference import Reference
-from cloudless.agent.images.registry import ELSEWHERE, MISMATCH, Document, Registry, mismatch
-from cloudless.agent.images.settings import Host
-from cloudless.agent.images.transport import UNAVAILABLE
+from cloudless.agent.images.registries.registry import ELSEWHERE, MISMATCH, Document, Registry, mismatch
+from cloudless.agent.images.registries.settings import Host
+from cloudless.agent.images.registries.transport import UNAVAILABLE
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 
 T = TypeVar("T")

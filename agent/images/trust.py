@@ -16,8 +16,8 @@ from prometheus_client import Counter
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, INDEX, MANIFEST, BadDocument, parse_document
 from cloudless.agent.images.reference import PullSecrets, Reference
-from cloudless.agent.images.registry import BAD_MANIFEST, NOT_FOUND, Registry
-from cloudless.agent.images.settings import Host
+from cloudless.agent.images.registries.registry import BAD_MANIFEST, NOT_FOUND, Registry
+from cloudless.agent.images.registries.settings import Host
 from cloudless.agent.images.simplesigning import Signed, parse_layers, tag_of, why_not
 from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING, is_by
 from cloudless.core.model import SignatureDemand

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from cloudless.agent.core.locality import Distance
+from cloudless.agent.core.routing.locality import Distance
 from cloudless.agent.ingress.auth.checks import NAME_A_SERVICE, Checker
 from cloudless.agent.ingress.endpoints import Endpoints, of_port
 from cloudless.agent.ingress.routes import Route

@@ -16,7 +16,7 @@ from cloudless.agent.ingress.listeners import Listener
 from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.firewall import diagnosis, rulesets
 from cloudless.agent.network.firewall.rule_evaluation import Ruleset
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.config.agent import IngressConfig
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.closed_ports import BLOCKED, TAKEN, IngressClosedPort

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from cloudless.agent.core.backends import targets_of
-from cloudless.agent.core.locality import Distance
+from cloudless.agent.core.routing.backends import targets_of
+from cloudless.agent.core.routing.locality import Distance
 from cloudless.agent.ingress.routes import Route
 from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.core.service import CatalogueService, ServiceEndpoint, SessionAffinity

@@ -11,9 +11,9 @@ from typing import Final
 from prometheus_client import Counter, Gauge, Histogram, Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
+from cloudless.agent.ingress.configuration.selection import UNROUTED
 from cloudless.agent.ingress.processes import rows
 from cloudless.agent.ingress.routes import Route
-from cloudless.agent.ingress.selection import UNROUTED
 
 RUNNING = Gauge("cloudless_ingress_proxy_running", "1 while this node's ingress proxy runs.")
 FAILURES = Counter("cloudless_ingress_proxy_failures_total", "Times that the ingress proxy exited or did not start.")

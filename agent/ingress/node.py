@@ -16,7 +16,7 @@ import structlog
 from prometheus_client import REGISTRY
 
 from cloudless.agent.access.devices import Devices
-from cloudless.agent.core.locality import distance_from
+from cloudless.agent.core.routing.locality import distance_from
 from cloudless.agent.ingress import access_log, buckets, closed_ports, metrics, private, proxy, tables
 from cloudless.agent.ingress.auth.addresses import PublicAddresses
 from cloudless.agent.ingress.auth.sockets import Coordinator, Sockets, no_coordinator

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.ingress.config import ADMIN_SOCKET, DIRECTORY_VARIABLE, LOG_VARIABLE, MAIN_FILE
+from cloudless.agent.ingress.configuration.config import ADMIN_SOCKET, DIRECTORY_VARIABLE, LOG_VARIABLE, MAIN_FILE
 from cloudless.agent.runtime import ids
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux

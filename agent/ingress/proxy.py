@@ -17,18 +17,9 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.ingress import (
-    access_log,
-    closed_ports,
-    config,
-    listeners,
-    metrics,
-    processes,
-    request_counts,
-    servers,
-    sleep,
-)
+from cloudless.agent.ingress import access_log, closed_ports, listeners, metrics, processes, request_counts, servers
 from cloudless.agent.ingress.auth.sockets import Sockets
+from cloudless.agent.ingress.configuration import config, sleep
 from cloudless.agent.ingress.draining import DrainingProcesses
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener

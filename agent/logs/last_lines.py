@@ -20,7 +20,7 @@ from cloudless.agent.logs.follower import LogFollower
 from cloudless.agent.state.status import StatusReports
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import wait_for_event
-from cloudless.core.last_lines import ITEMS_PER_CALL, LastLines, text_of
+from cloudless.core.containers.last_lines import ITEMS_PER_CALL, LastLines, text_of
 from cloudless.core.model import Assignment, ContainerStatus, ReplicaPhase, ReplicaStatus
 from cloudless.errors import CloudlessError
 from cloudless.observe.replica_text import ReplicaMask

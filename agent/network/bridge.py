@@ -24,22 +24,14 @@ from typing import TypeVar
 import structlog
 from prometheus_client import Gauge, Histogram
 
-from cloudless.agent.network import (
-    addresses,
-    forwarding,
-    isolation,
-    load_balancer,
-    namespaces,
-    netfilter,
-    ports,
-    shaping,
-)
+from cloudless.agent.network import addresses, forwarding, isolation, load_balancer, namespaces, ports, shaping
 from cloudless.agent.network.attached import AttachedReplica, NameServers
 from cloudless.agent.network.dns import docker_resolver
-from cloudless.agent.network.families import families
 from cloudless.agent.network.firewall import host_firewall
 from cloudless.agent.network.isolation import Isolation
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel import netfilter
+from cloudless.agent.network.kernel.families import families
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.rootless import host as host_network

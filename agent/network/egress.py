@@ -19,9 +19,10 @@ from ipaddress import IPv4Address, ip_address, ip_network
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
-from cloudless.agent.network import nft, ports
-from cloudless.agent.network.families import IPV4, Family
-from cloudless.agent.network.tables import Table, script
+from cloudless.agent.network import ports
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.families import IPV4, Family
+from cloudless.agent.network.kernel.tables import Table, script
 from cloudless.core.spec import Egress, EgressRule, Protocol
 
 Denial: TypeAlias = tuple[str, str, str, int]  # replica's IPv4 address, destination, tcp or udp, port

@@ -27,18 +27,19 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.agent.core import dns, egress_hosts
-from cloudless.agent.core.egress_hosts import NamedAddresses
-from cloudless.agent.network import egress, nft, policies, ports
+from cloudless.agent.core.routing import dns, egress_hosts
+from cloudless.agent.core.routing.egress_hosts import NamedAddresses
+from cloudless.agent.network import egress, policies, ports
 from cloudless.agent.network.addresses import access_link, gateway, hardware_address
 from cloudless.agent.network.attached import AttachedReplica
-from cloudless.agent.network.families import IPV4, Family, families
-from cloudless.agent.network.families import remove_tables as remove_named
 from cloudless.agent.network.firewall import app_rules
 from cloudless.agent.network.firewall.app_rules import AppAddresses
 from cloudless.agent.network.firewall.static_addresses import Redirects, StaticAddresses
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.families import IPV4, Family, families
+from cloudless.agent.network.kernel.families import remove_tables as remove_named
+from cloudless.agent.network.kernel.tables import Table, script
 from cloudless.agent.network.policies import Policies, Topology
-from cloudless.agent.network.tables import Table, script
 from cloudless.agent.rootless import host as host_network
 from cloudless.aio.waiting import run_to_completion
 from cloudless.core.overlay.embedded import Embedding

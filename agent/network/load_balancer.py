@@ -18,11 +18,12 @@ from ipaddress import IPv4Address, IPv4Network
 from types import MappingProxyType
 from typing import Final
 
-from cloudless.agent.core.backends import ANY, NODE, Backends, Key
-from cloudless.agent.network import nft, ports, reservations
+from cloudless.agent.core.routing.backends import ANY, NODE, Backends, Key
+from cloudless.agent.network import ports, reservations
 from cloudless.agent.network.addresses import access_link, mesh_link
-from cloudless.agent.network.conntrack import Address, End, Flow
-from cloudless.agent.network.families import IPV4, Family, remove_tables
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.conntrack import Address, End, Flow
+from cloudless.agent.network.kernel.families import IPV4, Family, remove_tables
 from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.core.service import WILDCARDS
 

@@ -16,11 +16,12 @@ from pathlib import Path
 
 import structlog
 
-from cloudless.agent.core.backends import Entrance
-from cloudless.agent.network import conntrack, reservations
+from cloudless.agent.core.routing.backends import Entrance
+from cloudless.agent.network import reservations
+from cloudless.agent.network.kernel import conntrack
 from cloudless.agent.rootless import host as host_network
 from cloudless.api.v1.service_pb2 import NodePortReport
-from cloudless.core.node_ports import ABSENT, OPEN, port_key
+from cloudless.core.nodes.node_ports import ABSENT, OPEN, port_key
 from cloudless.core.service import WILDCARDS
 
 log = structlog.get_logger(__name__)

@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 import structlog
 from prometheus_client import Gauge
 
-from cloudless.agent.network import conntrack
+from cloudless.agent.network.kernel import conntrack
 from cloudless.aio.backoff import exponential_delay
 from cloudless.core.overlay.embedded import Embedding
 

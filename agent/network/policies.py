@@ -17,9 +17,10 @@ from dataclasses import dataclass, replace
 from ipaddress import collapse_addresses
 from typing import Final
 
-from cloudless.agent.network import nft, ports
-from cloudless.agent.network.families import IPV4, Family
-from cloudless.agent.network.tables import Table, script
+from cloudless.agent.network import ports
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.families import IPV4, Family
+from cloudless.agent.network.kernel.tables import Table, script
 from cloudless.core.service import CatalogueReplica
 from cloudless.core.spec import Metadata, Protocol
 from cloudless.core.syntax.host_names import parse_network

@@ -20,9 +20,10 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from itertools import groupby
 
-from cloudless.agent.network import nft, reservations
+from cloudless.agent.network import reservations
 from cloudless.agent.network.addresses import LINK_GROUP, mesh_link
-from cloudless.agent.network.families import IPV4, Family, remove_tables
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.families import IPV4, Family, remove_tables
 from cloudless.core.model import PortBinding
 from cloudless.core.spec import Protocol
 from cloudless.errors import FailedPrecondition

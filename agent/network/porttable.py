@@ -10,8 +10,8 @@ from typing import Any
 
 import structlog
 
-from cloudless.agent.network import conntrack, nft
-from cloudless.agent.network.conntrack import Flow
+from cloudless.agent.network.kernel import conntrack, nft
+from cloudless.agent.network.kernel.conntrack import Flow
 from cloudless.agent.network.ports import HostPorts
 from cloudless.aio.waiting import run_to_completion
 from cloudless.core.overlay.embedded import Embedding

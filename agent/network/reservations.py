@@ -12,8 +12,8 @@ import socket
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from cloudless.agent.network.families import Family
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel.families import Family
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.agent.rootless import published_ports
 from cloudless.aio.datagrams import has_ipv6
 from cloudless.core.service import WILDCARDS

@@ -19,17 +19,18 @@ from typing import Final
 import structlog
 from prometheus_client import Histogram
 
-from cloudless.agent.core.backends import Backends, Key, backends_of, entrances_on, within, without
-from cloudless.agent.core.locality import distance_from
-from cloudless.agent.core.service_dns import ServiceResolver
-from cloudless.agent.network import conntrack, denials, load_balancer, netfilter, nft
+from cloudless.agent.core.routing.backends import Backends, Key, backends_of, entrances_on, within, without
+from cloudless.agent.core.routing.locality import distance_from
+from cloudless.agent.core.routing.service_dns import ServiceResolver
+from cloudless.agent.network import denials, load_balancer
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import HostServers, Upstream
-from cloudless.agent.network.families import families
 from cloudless.agent.network.isolation import Isolation, elsewhere
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel import conntrack, netfilter, nft
+from cloudless.agent.network.kernel.families import families
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.agent.network.node_ports import NodePorts
 from cloudless.agent.network.outlier_detection import OutlierDetector
 from cloudless.agent.network.sleep.node import NodeSleep

@@ -10,7 +10,7 @@ from typing import Final
 
 from cloudless.agent.network.addresses import LINK_GROUP, access_link
 from cloudless.agent.network.dns.upstream import RESOLV_CONF, nameservers
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.core.overlay.host_networks import HostNetworks
 
 # With systemd-resolved, /etc/resolv.conf names only its stub.

@@ -6,7 +6,7 @@ from cloudless.agent.core.owner import Terms
 from cloudless.agent.offline import systemd_creds
 from cloudless.agent.paths import JOINED_FILE
 from cloudless.config import AgentConfig
-from cloudless.core import offline_boot
+from cloudless.core.nodes import offline_boot
 
 
 def offline_refusal(config: AgentConfig, terms: Terms) -> str:

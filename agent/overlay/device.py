@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.network.addresses import LINK_GROUP
-from cloudless.agent.network.families import families
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel.families import families
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.agent.state.descriptors import Descriptors
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.errors import FailedPrecondition

@@ -14,11 +14,11 @@ import structlog
 
 from cloudless.agent.device.network import routes
 from cloudless.agent.device.system import System
-from cloudless.agent.network import nft
 from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.firewall import diagnosis as firewalls
 from cloudless.agent.network.firewall import host_firewall, rulesets
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.agent.overlay.membership import Membership
 from cloudless.config import MeshConfig
 from cloudless.core.overlay.diagnosis import Facts, FirewallBlock, PathProbe, Server

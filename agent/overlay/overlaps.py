@@ -12,7 +12,7 @@ import structlog
 
 from cloudless.agent.network import survey
 from cloudless.agent.network.catalogue import CatalogueCache
-from cloudless.agent.network.netlink import watch_routes
+from cloudless.agent.network.kernel.netlink import watch_routes
 from cloudless.agent.overlay.membership import Membership
 from cloudless.core.model import Feature
 from cloudless.core.overlay.host_networks import FEATURE, HostNetworks

@@ -16,10 +16,10 @@ from typing import Final, Protocol
 from cloudless.agent.core.owner import Claim, surplus
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.state.status import PacedReader, StatusReports
-from cloudless.core import unsandboxed
-from cloudless.core.gpus import is_lent
-from cloudless.core.host_access import host_access_refusal
+from cloudless.core.containers import unsandboxed
 from cloudless.core.model import Assignment, ReplicaPhase
+from cloudless.core.nodes.gpus import is_lent
+from cloudless.core.nodes.host_access import host_access_refusal
 from cloudless.core.rules.security import reaches_out
 from cloudless.core.spec import ResourceAmounts, WorkloadType, running_containers
 from cloudless.core.syntax.quantity import format_bytes, format_cpu

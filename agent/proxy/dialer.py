@@ -18,7 +18,7 @@ from typing import Final, Protocol, TypeAlias
 
 from cloudless.agent.channels import port_forward
 from cloudless.agent.channels.frames import PeerDisconnected, StreamBroken
-from cloudless.agent.core.proxy_routing import Target
+from cloudless.agent.core.routing.proxy_routing import Target
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2 as pb

@@ -8,8 +8,8 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cloudless.agent.core.locality import distance_from
-from cloudless.agent.core.proxy_routing import ServiceRouter
+from cloudless.agent.core.routing.locality import distance_from
+from cloudless.agent.core.routing.proxy_routing import ServiceRouter
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.network.sleep.gate import Gate
 from cloudless.agent.proxy.dialer import Address, Dialer, Relay

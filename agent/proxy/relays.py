@@ -1,4 +1,4 @@
-"""Gives relayed endpoints (`cloudless.core.relayed`) an address on this node, for the load balancer and the ingress.
+"""Gives relayed endpoints (`core.containers.relayed`) an address on this node, for load balancer and ingress.
 
 Each port of such an endpoint gets a listener. A connection to it becomes a tunnel through a coordinator, which checks
 the client's namespace and the network policies. If the replica does not answer, the service's other relayed endpoints

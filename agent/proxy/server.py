@@ -13,7 +13,7 @@ from typing import Final
 import structlog
 from prometheus_client import Counter, Gauge
 
-from cloudless.agent.core.proxy_routing import ServiceRouter
+from cloudless.agent.core.routing.proxy_routing import ServiceRouter
 from cloudless.agent.network.sleep.gate import Gate
 from cloudless.agent.proxy import protocol
 from cloudless.agent.proxy.credentials import ProxyCredentials

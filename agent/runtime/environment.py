@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from cloudless.agent.runtime import sources, variables
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.downward import ReplicaFacts, field_value, resource_value
+from cloudless.core.containers.downward import ReplicaFacts, field_value, resource_value
 from cloudless.core.replacing import replace
 from cloudless.core.rules.file import is_key, relative_path_problem
 from cloudless.core.spec import Container, EnvVar, Substitution, ValueSource, VolumeMount

@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.gpus import is_lent
-from cloudless.core.host_access import (
+from cloudless.core.model import CdiDevice, OwnerTerms
+from cloudless.core.nodes.gpus import is_lent
+from cloudless.core.nodes.host_access import (
     READ_ONLY_SUFFIX,
     is_device_listed,
     is_within,
@@ -17,7 +18,6 @@ from cloudless.core.host_access import (
     path_refusal,
     split_entry,
 )
-from cloudless.core.model import CdiDevice, OwnerTerms
 from cloudless.core.storage.volume_locations import SHARE_CONSENT
 from cloudless.errors import FailedPrecondition
 

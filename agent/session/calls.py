@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 
-from cloudless.agent.images.credentials import SECRETS_UNAVAILABLE
 from cloudless.agent.images.reference import PullSecrets
+from cloudless.agent.images.registries.credentials import SECRETS_UNAVAILABLE
 from cloudless.agent.runtime import bucket_variables
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.transport import Connection, GrpcStream

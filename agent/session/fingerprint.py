@@ -16,16 +16,16 @@ import structlog
 from cloudless.agent.device import System, detect
 from cloudless.agent.device.gpus import GpuScanner
 from cloudless.agent.device.network import addresses, source_address
-from cloudless.agent.network.netlink import watch_addresses
+from cloudless.agent.network.kernel.netlink import watch_addresses
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
-from cloudless.agent.volumes.filesystems import FEATURE as VOLUMES_FEATURE
+from cloudless.agent.volumes.disk.filesystems import FEATURE as VOLUMES_FEATURE
 from cloudless.aio.clock import Clock
 from cloudless.backups.control_plane import parts
 from cloudless.config import AgentConfig
-from cloudless.core import unsandboxed
-from cloudless.core.gpus import is_lent
+from cloudless.core.containers import unsandboxed
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus, RuntimeInfo
+from cloudless.core.nodes.gpus import is_lent
 
 log = structlog.get_logger(__name__)
 

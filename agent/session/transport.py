@@ -17,8 +17,8 @@ from cloudless.aio.waiting import first_done, outcome
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import session_pb2_grpc, step_job_pb2_grpc, volume_task_pb2_grpc
 from cloudless.api.v1.convert import to_proto
-from cloudless.core.last_lines import LastLines
-from cloudless.core.offline_boot import USES_MAX
+from cloudless.core.containers.last_lines import LastLines
+from cloudless.core.nodes.offline_boot import USES_MAX
 from cloudless.core.storage.bucket_access import REPLICA_KEY_PREFIX
 from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, Unavailable

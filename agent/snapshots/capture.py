@@ -21,11 +21,12 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from cloudless.agent.snapshots import blocks, checksums, inspection, moment, staging
-from cloudless.agent.snapshots.checksums import Recording
+from cloudless.agent.snapshots import moment, staging
 from cloudless.agent.snapshots.file_cache import CACHE_FILE, FileCache, is_before
 from cloudless.agent.snapshots.freezer import Freezer
-from cloudless.agent.snapshots.inspection import Inspector
+from cloudless.agent.snapshots.integrity import blocks, checksums, inspection
+from cloudless.agent.snapshots.integrity.checksums import Recording
+from cloudless.agent.snapshots.integrity.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
 from cloudless.agent.snapshots.tree import Tree, allocated, unless_changed

@@ -21,10 +21,11 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.snapshots import checksums, damage, inspection, notes, scratch
-from cloudless.agent.snapshots.checksums import Checksums
+from cloudless.agent.snapshots import notes, scratch
 from cloudless.agent.snapshots.file_cache import CACHE_FILE, FileCache
-from cloudless.agent.snapshots.inspection import Disk
+from cloudless.agent.snapshots.integrity import checksums, damage, inspection
+from cloudless.agent.snapshots.integrity.checksums import Checksums
+from cloudless.agent.snapshots.integrity.inspection import Disk
 from cloudless.agent.snapshots.tree import Tree, unless_changed
 from cloudless.backups.repository import manifest
 from cloudless.backups.repository.manifest import Entry, Location, Piece, damaged

@@ -21,7 +21,7 @@ from typing import Any, Final
 import msgspec
 
 from cloudless.agent.snapshots import process, worker
-from cloudless.agent.snapshots.inspection import FLIPS_MAX, may_have_flipped
+from cloudless.agent.snapshots.integrity.inspection import FLIPS_MAX, may_have_flipped
 from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
 from cloudless.backups.repository.about import About
 from cloudless.backups.repository.manifest import Entry, Parents, Piece

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import freeze_guard
-from cloudless.agent.volumes import images
+from cloudless.agent.volumes.disk import images
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 from cloudless.host.files import opened

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from cloudless.agent.snapshots import notes, reflinks, staging
 from cloudless.agent.snapshots.file_cache import file_clock_ns
 from cloudless.agent.snapshots.freezer import Freezer, turn
-from cloudless.agent.snapshots.inspection import Inspector, unreadable
+from cloudless.agent.snapshots.integrity.inspection import Inspector, unreadable
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import Segment
 from cloudless.backups.repository.manifest import Parents

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.agent.snapshots.tree import Tree
-from cloudless.agent.volumes.images import IMPORTING
+from cloudless.agent.volumes.disk.images import IMPORTING
 from cloudless.backups.repository.about import INCOMPLETE
 from cloudless.backups.repository.manifest import damaged
 

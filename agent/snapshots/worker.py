@@ -12,12 +12,13 @@ from typing import Any, Final
 
 import msgspec
 
-from cloudless.agent.snapshots import checksums, lost_files, process, repair
+from cloudless.agent.snapshots import process
 from cloudless.agent.snapshots.capture import capture
 from cloudless.agent.snapshots.check import check
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX
+from cloudless.agent.snapshots.integrity import checksums, lost_files, repair
+from cloudless.agent.snapshots.integrity.scrub import Received, Scrub
 from cloudless.agent.snapshots.restore import restore
-from cloudless.agent.snapshots.scrub import Received, Scrub
 from cloudless.agent.snapshots.sync import state
 from cloudless.agent.snapshots.tree import Tree
 from cloudless.backups.repository.about import About

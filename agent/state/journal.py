@@ -4,7 +4,7 @@ The files are in one directory, and each is replaced atomically and durably:
 
     assignments   the last set, as signed by a coordinator (SignedAssignments); written before it is acted on
     lease         the newest renewal of its lease (SignedLease), if any
-    clock         a checkpoint of trusted time (`core.leases`)
+    clock         a checkpoint of trusted time (`core.nodes.leases`)
     facts         runs, restarts and last exits of containers, and coordinator addresses; written shortly after a change
 
 If a write fails (the disk is full), the newest content of each file is written as soon as possible.

@@ -15,9 +15,9 @@ from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1 import artifact_pb2 as pb
 from cloudless.archive.unpacking import Unpacker
+from cloudless.batch.core import artifacts
+from cloudless.batch.core.artifacts import Digest, Packer, Span
 from cloudless.errors import CloudlessError, InvalidArgument
-from cloudless.workflow import artifacts
-from cloudless.workflow.artifacts import Digest, Packer, Span
 
 if sys.version_info >= (3, 14):
     from compression import zstd

@@ -12,8 +12,8 @@ import structlog
 from cloudless.agent.steps.artifacts import Artifacts, blocking
 from cloudless.agent.steps.shared_files import entered, limited
 from cloudless.archive.packing import Packer
+from cloudless.batch.core.artifacts import Span
 from cloudless.errors import NotFound
-from cloudless.workflow.artifacts import Span
 
 log = structlog.get_logger(__name__)
 

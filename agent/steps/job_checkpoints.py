@@ -15,9 +15,9 @@ import structlog
 
 from cloudless.agent.runtime.step_variables import CHECKPOINT
 from cloudless.agent.runtime_api import Runtime, Sandbox
+from cloudless.batch.core import artifacts
 from cloudless.core.spec import StepAttempt
 from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.workflow import artifacts
 
 if TYPE_CHECKING:
     from cloudless.agent.steps.checkpoint import Checkpoint

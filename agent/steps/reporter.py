@@ -38,7 +38,7 @@ from cloudless.s3.endpoint import S3Location
 from cloudless.workflow import step_jobs
 
 if TYPE_CHECKING:
-    from cloudless.workflow.batches import Item
+    from cloudless.batch.core.batches import Item
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T")

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cloudless.agent.steps.batches.feeders import Feeders
     from cloudless.agent.steps.batches.item_watch import Gauges
     from cloudless.agent.steps.batches.transfers import Sharing
-    from cloudless.workflow.batches import Item
+    from cloudless.batch.core.batches import Item
 
 _RUNNING: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 

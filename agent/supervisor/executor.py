@@ -31,8 +31,8 @@ from cloudless.agent.supervisor.resync import Resyncer
 from cloudless.agent.supervisor.tracing import ReplicaTrace
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.aio.tasks import TaskSet, cancel_all
-from cloudless.core.gpus import uses_devices
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
+from cloudless.core.nodes.gpus import uses_devices
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
 from cloudless.observe.replica_text import ReplicaMask

@@ -1,4 +1,4 @@
-"""Enforces the node's leases on its replicas. The rules are in `core.leases`.
+"""Enforces the node's leases on its replicas. The rules are in `core.nodes.leases`.
 
 It maintains trusted time, reports which replicas may not run, and wakes when that changes. Trusted time is saved
 periodically, so a device without a battery-backed clock resumes from it after a reboot. Saves are frequent at first and

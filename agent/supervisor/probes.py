@@ -17,7 +17,7 @@ from cloudless.agent.core.model import Check, RunProbe
 from cloudless.agent.core.probes import ProbeKind, timeout_ms
 from cloudless.agent.runtime.variables import probe_command
 from cloudless.agent.runtime_api import ExecRequest, Runtime
-from cloudless.core.loopback import listening_port
+from cloudless.core.containers.loopback import listening_port
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, GrpcProbe, HttpProbe, all_containers
 from cloudless.errors import CloudlessError, NotFound, Unavailable

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cloudless.core.host_access import is_within
+from cloudless.core.nodes.host_access import is_within
 
 FSTAB: Final = Path("/etc/fstab")
 _OCTAL: Final = re.compile(r"\\([0-7]{3})")

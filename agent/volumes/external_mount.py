@@ -18,7 +18,7 @@ from typing import Final
 
 from cloudless.agent.volumes import anchors, shares
 from cloudless.agent.volumes.anchors import Absent, Anchor
-from cloudless.core.host_access import is_within
+from cloudless.core.nodes.host_access import is_within
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.errors import CloudlessError
 from cloudless.host import linux

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.volumes import loop
+from cloudless.agent.volumes.disk import loop
 
 INTERVAL_S: Final = 20.0
 HUNG_S: Final = 120.0  # four times the kernel's timeout for a disk command

@@ -22,7 +22,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.volumes import ballast, filesystems, images, loop
+from cloudless.agent.volumes.disk import ballast, filesystems, images, loop
 from cloudless.host import linux
 from cloudless.host.files import sync_directory, write_private
 from cloudless.host.trees import remove_tree

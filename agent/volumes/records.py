@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.host.files import write_private
 
 UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")

@@ -8,7 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.volumes import filesystems, pool
+from cloudless.agent.volumes import pool
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.agent.volumes.records import Records
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.host.files import sync_directory, write_private

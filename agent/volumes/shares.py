@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.core.storage.volume_locations import NFS, SMB, VolumeShare
 from cloudless.host import linux
 from cloudless.resources.volume.location import option_problem

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.paths import nearest_existing
-from cloudless.agent.volumes import images, pool
+from cloudless.agent.volumes import pool
+from cloudless.agent.volumes.disk import images
 from cloudless.core.syntax.quantity import format_bytes
 
 _MIB: Final = 2**20

@@ -10,7 +10,7 @@ import structlog
 from airflow.sdk.api.datamodels._generated import AssetEventDagRunReference
 
 from . import dates, partitions
-from .supervisor import Supervisor
+from .task_api.supervisor import Supervisor
 
 _RUNS_SEARCHED = 20  # for an earlier instance of a task
 
@@ -32,7 +32,7 @@ def hold(own: Supervisor, task: Any) -> dict[str, Any] | None:
     """The step's output, if the task must not start yet."""
     depends = task.depends_on_past or task.wait_for_downstream
     if depends or (own.given.get("producers") and own.run.run_type == "asset_triggered"):
-        from . import other_runs
+        from .task_api import other_runs
 
         has_begun = own.wait.saved and "past" not in own.wait.saved
         if depends and not has_begun and (obstacle := _past_obstacle(own, task)):
@@ -48,7 +48,8 @@ def hold(own: Supervisor, task: Any) -> dict[str, Any] | None:
 
 def _past_obstacle(own: Supervisor, task: Any) -> str:
     """Why `depends_on_past` holds the task, by the rules of Airflow's PrevDagrunDep. Empty if it may start."""
-    from . import fabric, other_runs
+    from . import fabric
+    from .task_api import other_runs
 
     run, catchup = own.run, own.dag.catchup
     if run.run_type == "backfill" and fabric.milliseconds(run.run_after) in other_runs.dag_of(run).backfill_starts_ms:

@@ -18,10 +18,12 @@ from typing import Any
 from airflow.sdk import DAG, Asset, AssetAlias, BaseOperator, XComArg
 from airflow.sdk.execution_time import task_runner
 
-from . import arguments, changes, legacy, loading, old_names, partitions, questions, timetables
+from . import arguments, loading, partitions, timetables
+from .compat import changes, legacy, old_names
 from .environment import WRITTEN_FOR
-from .supervisor import Settings
-from .variables import Variables
+from .task_api.supervisor import Settings
+from .task_api.variables import Variables
+from .waits import questions
 
 _IMPORT_S = 120
 _places: dict[int, tuple[Any, tuple[str, int]]] = {}  # by the id of a DAG or task, which the entry keeps alive

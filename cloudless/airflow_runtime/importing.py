@@ -19,7 +19,7 @@ from urllib.parse import unquote
 
 from . import describe
 from .names import variable_key
-from .variables import Variables
+from .task_api.variables import Variables
 
 _PREFIXES = ("AIRFLOW_VAR_", "AIRFLOW_CONN_")
 # Airflow reads these sections while it is imported, for the defaults of DAGs and tasks.

@@ -10,9 +10,9 @@ from datetime import datetime
 from typing import Any
 
 from . import layout
-from .masked import MASK
 from .names import step_name
-from .supervisor import Supervisor
+from .task_api.masked import MASK
+from .task_api.supervisor import Supervisor
 from .workspace import Workspace
 
 _LACKS = f"the volume {layout.VOLUME} no longer has the files of task"
@@ -49,7 +49,7 @@ def _lost_triggers(own: Supervisor, space: Workspace) -> Iterator[dict[str, Any]
     """An event does not count if an earlier run has consumed it, or if its receipt may just have expired."""
     for event in own.triggers:
         if space.lacks(_receipts([event])):
-            from . import other_runs
+            from .task_api import other_runs
 
             consumed_s = max((each.run.created_ms / 1000 for each in other_runs.earlier(own)), default=0)
             expired_s = time.time() - (layout.KEPT_DAYS - 1) * 86_400

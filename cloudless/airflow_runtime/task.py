@@ -26,28 +26,14 @@ from airflow.sdk.api.datamodels._generated import TaskInstanceState, TIRunContex
 from airflow.sdk.exceptions import AirflowException, AirflowTaskTerminated
 from airflow.sdk.execution_time import comms, task_runner
 
-from . import (
-    CONNECTIONS,
-    PROJECT,
-    admission,
-    children,
-    deferral,
-    guard,
-    legacy,
-    loading,
-    lost_files,
-    masked,
-    partitions,
-    poking,
-    questions,
-    reshaping,
-    workspace,
-    xcoms,
-)
+from . import CONNECTIONS, PROJECT, admission, guard, loading, lost_files, partitions, reshaping, workspace
+from .compat import legacy
 from .names import step_name
 from .project_files import shared_directory
 from .startup import configure_logging
-from .supervisor import Settings, Supervisor
+from .task_api import children, masked, xcoms
+from .task_api.supervisor import Settings, Supervisor
+from .waits import deferral, poking, questions
 
 _DETAILS_BYTES_MAX = 16_000  # the engine keeps 16 KiB
 _INPUT_POLL_S, _INPUT_LATE_S = 0.005, 60

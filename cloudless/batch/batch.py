@@ -12,28 +12,30 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.api.call import Call
-from cloudless.batch import definition, hints, own_files, packages, paths, payload, runs, state, submission, trees
-from cloudless.batch.collection import Collector
-from cloudless.batch.contents import Catalogue
+from cloudless.batch import definition, hints, runs, state, submission
+from cloudless.batch.core import batches
+from cloudless.batch.core.batch_files import VIEW_ROOT
+from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.driver import Driver
-from cloudless.batch.inbox import Inbox
-from cloudless.batch.inputs import Given, Input, inputs_of
-from cloudless.batch.merge import Merger
-from cloudless.batch.merge_journal import ABSENT, MergeJournal
+from cloudless.batch.files import own_files, paths, payload, trees
+from cloudless.batch.items.inputs import Given, Input, inputs_of
+from cloudless.batch.items.planning import Planner, digest
 from cloudless.batch.model import MapOptions, MapSummary, Observer
+from cloudless.batch.outputs.collection import Collector
+from cloudless.batch.outputs.merge import Merger
+from cloudless.batch.outputs.merge_journal import ABSENT, MergeJournal
+from cloudless.batch.outputs.results import STATE, Results
 from cloudless.batch.pages import Planned
-from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
-from cloudless.batch.results import STATE, Results
-from cloudless.batch.supply import Supply
+from cloudless.batch.software import packages
+from cloudless.batch.transfer.contents import Catalogue
+from cloudless.batch.transfer.inbox import Inbox
+from cloudless.batch.transfer.supply import Supply
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.wording import counted, listed
-from cloudless.workflow import batches
-from cloudless.workflow.batch_files import VIEW_ROOT
-from cloudless.workflow.invocation import Invoker
 
 
 def run(
@@ -158,7 +160,7 @@ def _before_waiting(options: MapOptions, observer: Observer) -> None:
 def _digests_behind(requirements: packages.Requirements | None) -> list[str]:
     if requirements is None:
         return []
-    from cloudless.batch import requirement_files  # it is slow to import, and most batches have no packages
+    from cloudless.batch.software import requirement_files  # it is slow to import, and most batches have no packages
 
     return requirement_files.digests(requirements)
 

@@ -8,12 +8,12 @@ from typing import Final
 
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import to_proto
+from cloudless.batch.core import batch_names
 from cloudless.batch.model import MapOptions
 from cloudless.core import spec as s
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.core.rules.defaults import MEMORY_REQUEST_BYTES
 from cloudless.resources.workflow import model as w
-from cloudless.workflow import batch_names
 
 STEP: Final = "items"
 ONCE: Final = "once-"  # begins the settings of a batch whose items run at most once

@@ -8,16 +8,17 @@ from collections import Counter, deque
 from collections.abc import Sequence, Set
 from typing import Final
 
-from cloudless.batch import definition, halting, pages, paths, runs, slots, submission
-from cloudless.batch.collection import Collector
+from cloudless.batch import definition, halting, pages, runs, slots, submission
+from cloudless.batch.core import artifacts, batches
+from cloudless.batch.core.artifacts import Span
+from cloudless.batch.files import paths
 from cloudless.batch.model import COLLECTING, MapOptions, MapSummary, Observer
 from cloudless.batch.nodes import NodeWatch
+from cloudless.batch.outputs.collection import Collector
 from cloudless.batch.remote import Remote
-from cloudless.batch.supply import Supply
+from cloudless.batch.transfer.supply import Supply
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
 from cloudless.wording import counted
-from cloudless.workflow import artifacts, batches
-from cloudless.workflow.artifacts import Span
 
 POLL_S: Final = 0.1
 POLL_S_MAX: Final = 1.0

@@ -7,11 +7,12 @@ import shlex
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.batch import merge, packages
-from cloudless.batch.collection import NOT_COLLECTED
+from cloudless.batch.core import batch_files
+from cloudless.batch.files.payload import Payload
 from cloudless.batch.model import MapOptions, MapResult
-from cloudless.batch.payload import Payload
-from cloudless.workflow import batch_files
+from cloudless.batch.outputs import merge
+from cloudless.batch.outputs.collection import NOT_COLLECTED
+from cloudless.batch.software import packages
 
 _NEEDED: Final = re.compile(r"it needs (.+?)(?:, | and )")
 _NO_FILE: Final = re.compile(r"no such file|not found|does not exist|cannot open|can't open", re.IGNORECASE)

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 if TYPE_CHECKING:  # every client imports this module, and few run a batch
-    from cloudless.batch.inputs import Input
+    from cloudless.batch.items.inputs import Input
 
 Existing: TypeAlias = Literal["refuse", "keep", "overwrite"]
 COLLECTING: Final = "collecting earlier results"  # the activity of a repeated command, before its items run

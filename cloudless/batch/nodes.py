@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from cloudless.api.v1 import batch_pb2
+from cloudless.batch.core import batches
 from cloudless.batch.model import MapSummary, RunningItem
 from cloudless.batch.remote import Remote
 from cloudless.errors import FailedPrecondition
-from cloudless.workflow import batches
 
 PERIOD_S: Final = 2.0
 PATIENCE_S: Final = 10.0

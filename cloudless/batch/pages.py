@@ -12,15 +12,15 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from cloudless.batch import runs
-from cloudless.batch.contents import Content, Extent
-from cloudless.batch.inputs import Block, Input
-from cloudless.batch.own_files import NOTHING, Own
+from cloudless.batch.core import batch_files, batches
+from cloudless.batch.core.artifacts import Span
+from cloudless.batch.files.own_files import NOTHING, Own
+from cloudless.batch.files.trees import Tree, compressed
+from cloudless.batch.items.inputs import Block, Input
 from cloudless.batch.remote import Remote
-from cloudless.batch.supply import Supply
-from cloudless.batch.trees import Tree, compressed
+from cloudless.batch.transfer.contents import Content, Extent
+from cloudless.batch.transfer.supply import Supply
 from cloudless.errors import InvalidArgument, ResourceExhausted
-from cloudless.workflow import batch_files, batches
-from cloudless.workflow.artifacts import Span
 
 PACKED_BYTES_MAX: Final = 1024  # a file up to this size goes in its item's archive, and a larger one is supplied
 _DETACHED_PACKED_BYTES_MAX: Final = 256 * 2**10  # each supplied file costs the coordinators a synced write

@@ -11,10 +11,10 @@ import msgspec
 
 from cloudless.api import rpc
 from cloudless.api.v1 import run_pb2, workflow_pb2
+from cloudless.batch.core import artifacts
+from cloudless.batch.core.batches import Item, Output
 from cloudless.batch.remote import Remote
 from cloudless.errors import FailedPrecondition, NotFound
-from cloudless.workflow import artifacts
-from cloudless.workflow.batches import Item, Output
 
 PAGE_ITEMS_MAX: Final = 2000
 PAGE_TEXT_BYTES_MAX: Final = 200 * 2**10  # below the limit of a run's input

@@ -9,10 +9,10 @@ from typing import Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.batch.core import batches
 from cloudless.batch.model import MapOptions
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument, PermissionDenied
-from cloudless.workflow import batches
 
 
 def local(options: MapOptions) -> int:

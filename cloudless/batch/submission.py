@@ -10,16 +10,18 @@ from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.batch import definition, packages, runs, trees
-from cloudless.batch.contents import Content, Extent
+from cloudless.batch import definition, runs
+from cloudless.batch.core import batch_names
+from cloudless.batch.core.artifacts import SHARED_GROUP
+from cloudless.batch.files import trees
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
-from cloudless.batch.supply import Supply
+from cloudless.batch.software import packages
+from cloudless.batch.transfer.contents import Content, Extent
+from cloudless.batch.transfer.supply import Supply
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied
-from cloudless.workflow import batch_names
-from cloudless.workflow.artifacts import SHARED_GROUP
 
 # Of the files that all items get, the smallest go in one archive, and the others are supplied. The next ones are kept
 # in memory, so that the user may go on editing a script while it runs.
@@ -94,7 +96,10 @@ class Submitter:
         self.is_defined = True
 
     def _with_environments(self, each: BatchCommand, requirements: packages.Requirements) -> BatchCommand:
-        from cloudless.batch import environments, targets  # most batches need neither, and they are slow to import
+        from cloudless.batch.software import (  # most batches need neither, and they are slow to import
+            environments,
+            targets,
+        )
 
         store = lambda content: str(self._supply.add(SHARED_GROUP, content))  # noqa: E731
         built = environments.Environments(self._options, store=store, note=self._note)

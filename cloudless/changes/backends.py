@@ -115,7 +115,7 @@ def _dead_end(state: Stored, key: Key, port: str) -> str:
 
 def services_reach(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
     """A process or a module has no network of its own, so a service reaches only some of its ports."""
-    from cloudless.core import relayed
+    from cloudless.core.containers import relayed
 
     for service in filter(None, map(state.get, services_around(state, around))):
         for workload in behind(state, service):

@@ -70,8 +70,8 @@ def run(
 ) -> MapSummary:
     # Most programs never need these.
     from cloudless.batch import batch
-    from cloudless.batch.inputs import Given, Values
-    from cloudless.workflow import value_lists
+    from cloudless.batch.core import value_lists
+    from cloudless.batch.items.inputs import Given, Values
 
     if callable(inputs) or callable(command):
         remedy = "to map a function, use a Dask cluster: from cloudless.dask import Cluster"

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange, Form, answer, read_form
-from cloudless.core.node_ports import opens_node_ports
+from cloudless.core.nodes.node_ports import opens_node_ports
 from cloudless.core.rules.validation import validate_name
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.identity.join_line import host_lines_for, line_for

@@ -178,7 +178,7 @@ class ServiceEndpoint:
     backend: int = 0
     hostname: str = ""  # its DNS label under the service's name, in addition to the replica's id
     not_ready: bool = False  # listed only because of `publish_not_ready`
-    relayed: bool = False  # see `cloudless.core.relayed`; it has no address, so older agents ignore it
+    relayed: bool = False  # see `cloudless.core.containers.relayed`; it has no address, so older agents ignore it
 
 
 @quick_frozen

@@ -3,7 +3,7 @@ manifest after an upgrade changes nothing."""
 
 from __future__ import annotations
 
-from cloudless.core.leases import EARLIER_LEASE_MS
+from cloudless.core.nodes.leases import EARLIER_LEASE_MS
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata, WorkloadSpec

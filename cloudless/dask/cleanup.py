@@ -24,11 +24,11 @@ from cloudless.api import rpc
 from cloudless.api.call import Call
 from cloudless.api.v1 import secret_pb2
 from cloudless.batch import runs, state
+from cloudless.batch.core.artifacts import SHARED_GROUP
 from cloudless.batch.remote import Remote
 from cloudless.client import Client
 from cloudless.contexts import Context
 from cloudless.errors import CloudlessError, Conflict, NotFound
-from cloudless.workflow.artifacts import SHARED_GROUP
 
 _PATIENCE_S: Final = 600.0  # of the guard, while no coordinator answers
 _RETRY_S: Final = 2.0

@@ -19,17 +19,17 @@ from distributed.deploy.cluster import Cluster as DaskCluster
 from distributed.utils import NoOpAwaitable, silence_logging_cmgr
 
 from cloudless.api.v1 import control_pb2
-from cloudless.batch.contents import Catalogue
+from cloudless.batch.core.batch_names import DASK_PREFIX
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
-from cloudless.batch.supply import Supply
+from cloudless.batch.transfer.contents import Catalogue
+from cloudless.batch.transfer.supply import Supply
 from cloudless.client import Client
 from cloudless.dask import caches, cleanup, comms, deployment, project, requirements
 from cloudless.dask.hub import Hub
 from cloudless.dask.pool import Pool
 from cloudless.dask.scheduler import Scheduler
 from cloudless.errors import CloudlessError, InvalidArgument, Unavailable
-from cloudless.workflow.batch_names import DASK_PREFIX
 
 T = TypeVar("T")
 

@@ -9,10 +9,12 @@ from pathlib import Path
 
 from cloudless.api import rpc
 from cloudless.api.v1 import secret_pb2
-from cloudless.batch import definition, packages, paths, submission, targets, trees
+from cloudless.batch import definition, submission
+from cloudless.batch.files import paths, trees
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
-from cloudless.batch.supply import Supply
+from cloudless.batch.software import packages, targets
+from cloudless.batch.transfer.supply import Supply
 from cloudless.client import Client
 from cloudless.core.replacing import replace
 from cloudless.dask import worker

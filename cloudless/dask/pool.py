@@ -23,15 +23,16 @@ from cloudless.aio.backoff import Backoff
 from cloudless.api import rpc
 from cloudless.api.v1 import batch_pb2, control_pb2, run_pb2
 from cloudless.archive.tarstream import BadArchive
-from cloudless.batch import received, runs
+from cloudless.batch import runs
+from cloudless.batch.core import batches
+from cloudless.batch.core.artifacts import Span
 from cloudless.batch.model import MapSummary
 from cloudless.batch.nodes import PATIENCE_S, NodeWatch, idleness
+from cloudless.batch.outputs import received
 from cloudless.batch.remote import Remote
-from cloudless.batch.supply import Supply
+from cloudless.batch.transfer.supply import Supply
 from cloudless.dask.worker import PORT_IN_USE, name_of
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
-from cloudless.workflow import batches
-from cloudless.workflow.artifacts import Span
 
 WORKERS_MAX: Final = 1000  # as many as a coordinator lists
 SPARE_RUNS: Final = 4

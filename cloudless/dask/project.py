@@ -13,10 +13,10 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final, NamedTuple
 
-from cloudless.batch import mentions, paths, payload, trees
+from cloudless.batch.core.batch_files import VIEW_ROOT
+from cloudless.batch.files import mentions, paths, payload, trees
 from cloudless.batch.model import MapOptions
 from cloudless.wording import listed
-from cloudless.workflow.batch_files import VIEW_ROOT
 
 # The part of Cloudless that a worker runs. It goes along, so it always fits the caller's.
 _WORKER_DIRECTORY: Final = "cloudless-dask"

@@ -17,8 +17,8 @@ from typing import Final
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
-from cloudless.batch import packages, programs, targets
 from cloudless.batch.model import MapOptions
+from cloudless.batch.software import packages, programs, targets
 from cloudless.dask.project import Project
 
 SERIES: Final = f"{sys.version_info.major}.{sys.version_info.minor}"

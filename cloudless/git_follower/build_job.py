@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from cloudless.api.v1 import app_follower_pb2 as pb
-from cloudless.core.spec_passwords import passwords_among
+from cloudless.core.containers.spec_passwords import passwords_among
 from cloudless.errors import CloudlessError, FailedPrecondition, Unauthenticated
 from cloudless.git_follower import build_script
 from cloudless.git_follower.api import Api

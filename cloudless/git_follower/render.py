@@ -15,7 +15,8 @@ from cloudless.git_follower.checkout import Checkout
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.compose_discovery import project_files
 from cloudless.manifest.compose_model import ComposeModel
-from cloudless.manifest.foreign.compose import binds, origins, private_files, unfetched
+from cloudless.manifest.foreign.compose import origins
+from cloudless.manifest.foreign.compose.storage import binds, private_files, unfetched
 from cloudless.manifest.local_work import PLACEHOLDERS
 from cloudless.resources.app import git
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from cloudless.core import spec
 from cloudless.core.model import Taint
-from cloudless.core.node_spec import NodeSpec
+from cloudless.core.nodes.node_spec import NodeSpec
 from cloudless.manifest.documents import CLASSES
 
 DOCS: Final[Mapping[Any, Mapping[str, str]]] = {

@@ -17,7 +17,7 @@ from typing import Any, Final, Literal, Union
 
 from cloudless import resources
 from cloudless.core.fields import KEY, KIND
-from cloudless.core.node_spec import NodeSpec
+from cloudless.core.nodes.node_spec import NodeSpec
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.type_hints import field_hints

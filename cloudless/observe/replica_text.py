@@ -11,11 +11,11 @@ from collections.abc import Iterable
 from functools import cached_property, lru_cache
 from typing import Final
 
+from cloudless.core.containers.spec_passwords import passwords_among, passwords_in, passwords_within
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
-from cloudless.core.spec_passwords import passwords_among, passwords_in, passwords_within
 from cloudless.observe import redaction
 from cloudless.observe.redaction import TEXT_LENGTH_MAX, SecretValues
 from cloudless.workflow.engine.payloads.redaction import redact as without_patterns

@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Iterable
 from typing import Any, Final
 
-from cloudless.core.node_ports import NODE_PORTS_LABEL
+from cloudless.core.nodes.node_ports import NODE_PORTS_LABEL
 from cloudless.errors import FailedPrecondition
 from cloudless.release.metadata import ARCHITECTURES
 from cloudless.wording import listed

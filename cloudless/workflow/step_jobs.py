@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.core.leases import EARLIER_LEASE_MS, LEASE_MS_MIN
+from cloudless.core.nodes.leases import EARLIER_LEASE_MS, LEASE_MS_MIN
 from cloudless.core.quick import replace
 from cloudless.core.rules import defaults
 from cloudless.core.spec import NO_RETRIES, RestartPolicy, RestartPolicyKind, StepAttempt, WorkloadSpec, WorkloadType

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.core.model import Node
-from cloudless.core.node_labels import built_in as built_in
-from cloudless.core.node_labels import label_of as label_of
-from cloudless.core.node_labels import value_of as value_of
+from cloudless.core.nodes.node_labels import built_in as built_in
+from cloudless.core.nodes.node_labels import label_of as label_of
+from cloudless.core.nodes.node_labels import value_of as value_of
 
 _NODE_KEYS: Final = ("node", "hostname")
 

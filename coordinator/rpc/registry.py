@@ -20,9 +20,6 @@ from cloudless.coordinator.rpc.services import (
     cluster,
     enrollment,
     events,
-    held_images,
-    images,
-    imported_images,
     members,
     nodes,
     planning,
@@ -33,8 +30,9 @@ from cloudless.coordinator.rpc.services import (
     tokens,
     usage_history,
     users,
-    workload_service,
 )
+from cloudless.coordinator.rpc.services.image import held_images, images, imported_images
+from cloudless.coordinator.rpc.services.workload import workload_service
 
 _BUILT_IN: Final = (
     authority,

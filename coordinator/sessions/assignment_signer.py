@@ -19,8 +19,8 @@ from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import fill
 from cloudless.coordinator.sessions.assignment_encoder import AssignmentEncoder
 from cloudless.coordinator.sessions.config_map_transfer import ConfigMapTransfer
-from cloudless.core.leases import lease_ms, renewal_ms
 from cloudless.core.model import AssignedVolume, Assignment
+from cloudless.core.nodes.leases import lease_ms, renewal_ms
 from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer
 

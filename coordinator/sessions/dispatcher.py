@@ -15,10 +15,10 @@ import structlog
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.policies import has_policies
+from cloudless.coordinator.sessions.catalog.service_catalog import Catalogue
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
 from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed
-from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.workloads.core.assignments import nodes_to_notify

@@ -21,6 +21,7 @@ from cloudless.aio.tasks import TaskSet
 from cloudless.api.v1 import member_pb2, session_pb2
 from cloudless.config import NetworkConfig, SessionConfig
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.sessions.catalog.service_catalog import Catalogue
 from cloudless.coordinator.sessions.channels import (
     Channel,
     ChannelStream,
@@ -39,7 +40,6 @@ from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.peer_sessions import Announcer, Observer, Peers, RemoteSession, RemoteSessions
 from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
 from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed
-from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession, SessionStream
 from cloudless.coordinator.sessions.status_recorder import ID_LENGTH_MAX, removed
 from cloudless.coordinator.sessions.wake_requests import WakeRequests

@@ -29,11 +29,11 @@ from cloudless.coordinator.core.health.heartbeat_interval import node_interval_m
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
-from cloudless.coordinator.sessions.catalog_view import CatalogueView
+from cloudless.coordinator.sessions.catalog.catalog_view import CatalogueView
+from cloudless.coordinator.sessions.catalog.service_catalog import Catalogue
 from cloudless.coordinator.sessions.generations import SessionGeneration
 from cloudless.coordinator.sessions.overlay_map import MapView, NetworkMaps
 from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed, RolePeer
-from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.status_recorder import (
     ID_LENGTH_MAX,
     LEADERLESS_DELAY_MS_MAX,

@@ -11,14 +11,14 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.rpc.services.channels import frames
-from cloudless.coordinator.rpc.services.imported_images import imported_as
+from cloudless.coordinator.rpc.services.image.imported_images import imported_as
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workloads.core import image_platforms
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.scheduler.platforms import missing_platforms
 from cloudless.coordinator.workloads.image_resolution import pull_secrets
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.platforms import PLATFORM_MISSING
+from cloudless.core.nodes.platforms import PLATFORM_MISSING
 from cloudless.core.spec import ImagePullPolicy, all_containers
 from cloudless.errors import CloudlessError
 

@@ -40,7 +40,7 @@ class FileNames:
 
     def learn_volumes(self, model: ComposeModel) -> None:
         """Learns the project's named volumes, and those that hold a local directory or file such as ./data."""
-        from cloudless.manifest.foreign.compose.binds import volume_name
+        from cloudless.manifest.foreign.compose.storage.binds import volume_name
 
         for key, volume in model.section("volumes").items():
             self._names["volume", dns_label(str(volume.get("name") or f"{model.name}_{key}"))] = f"volume {key}"

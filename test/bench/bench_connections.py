@@ -18,9 +18,10 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.core.backends import backends_of
-from cloudless.agent.network import load_balancer, nft
+from cloudless.agent.core.routing.backends import backends_of
+from cloudless.agent.network import load_balancer
 from cloudless.agent.network.bridge import ReplicaNetworks
+from cloudless.agent.network.kernel import nft
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.peers import available

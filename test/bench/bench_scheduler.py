@@ -19,9 +19,9 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import Weights, table
+from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
-from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import (
     DeviceClass,
     Node,

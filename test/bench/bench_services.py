@@ -12,12 +12,13 @@ import time
 from ipaddress import IPv4Network
 from typing import Any
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.backends import backends_of
-from cloudless.agent.core.service_dns import ServiceResolver
-from cloudless.agent.network import load_balancer, nft
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.backends import backends_of
+from cloudless.agent.core.routing.service_dns import ServiceResolver
+from cloudless.agent.network import load_balancer
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream
+from cloudless.agent.network.kernel import nft
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.dev.bench import Report, sample, timed_ms

@@ -28,8 +28,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from cloudless.agent.snapshots import blocks
-from cloudless.agent.volumes.images import MOUNT
+from cloudless.agent.snapshots.integrity import blocks
+from cloudless.agent.volumes.disk.images import MOUNT
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric

@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.agent.ingress import config, processes
+from cloudless.agent.ingress import processes
+from cloudless.agent.ingress.configuration import config
 from cloudless.api.v1.ingress_table_pb2 import IngressRoute, IngressTable
 from cloudless.dev.bench import cpu_s
 from cloudless.testing.addresses import free_port

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.dev.fabric import FIRST
 from cloudless.errors import CloudlessError
 from cloudless.testing.addresses import free_port

@@ -8,8 +8,8 @@ from ipaddress import IPv4Network
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Client, ServiceResolver
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.service_dns import Client, ServiceResolver
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.testing.network.dns import ask, read_answer

@@ -15,8 +15,8 @@ from cloudless.agent.core.leases import Lease, TimePoint
 from cloudless.agent.state import journal as j
 from cloudless.agent.state.signed_assignments import AssignmentVerifier, VerifiedAssignments
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.core.leases import LEASE_MS_MAX, lease_ms, renewal_ms
 from cloudless.core.model import Assignment
+from cloudless.core.nodes.leases import LEASE_MS_MAX, lease_ms, renewal_ms
 from cloudless.core.spec import Container, Disruption, WorkloadSpec
 from cloudless.errors import Corrupt, Unauthenticated
 from cloudless.identity.signing import ASSIGNMENT_LEASE

@@ -10,7 +10,8 @@ from urllib.parse import quote, unquote_to_bytes
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.ingress import config, frontends, processes
+from cloudless.agent.ingress import processes
+from cloudless.agent.ingress.configuration import config, frontends
 from cloudless.agent.ingress.listeners import Listener
 from cloudless.agent.ingress.routes import checked
 from cloudless.api.v1.ingress_table_pb2 import (

@@ -9,7 +9,7 @@ from typing import Any, cast
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.core.proxy_routing import ServiceRouter
+from cloudless.agent.core.routing.proxy_routing import ServiceRouter
 from cloudless.agent.proxy import protocol
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.errors import CloudlessError

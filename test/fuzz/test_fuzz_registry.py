@@ -6,10 +6,11 @@ import re
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.images import challenge, documents, login, reference
+from cloudless.agent.images import documents, reference
 from cloudless.agent.images.documents import BadDocument, Platform
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.progress import Progress
+from cloudless.agent.images.registries import challenge, login
 from cloudless.agent.images.selection import candidates
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.rules.image import is_image_reference

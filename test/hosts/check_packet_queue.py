@@ -5,7 +5,7 @@ import select
 import socket
 import subprocess
 
-from cloudless.agent.network import nft
+from cloudless.agent.network.kernel import nft
 from cloudless.agent.network.sleep.queue import PacketQueue
 
 NF_ACCEPT = 1

@@ -17,7 +17,7 @@ from itertools import permutations
 import httpx
 import pytest
 
-from cloudless.core import offline_boot
+from cloudless.core.nodes import offline_boot
 from cloudless.release import building, metadata
 from cloudless.testing import power_cuts, waiting
 from cloudless.testing.fixtures import fleet as hosts

@@ -6,8 +6,9 @@ from pathlib import Path
 
 from cloudless.agent.access import rules, tunnel
 from cloudless.agent.access.devices import Device, Devices
-from cloudless.agent.core.backends import Backends
-from cloudless.agent.network import load_balancer, netfilter, nft
+from cloudless.agent.core.routing.backends import Backends
+from cloudless.agent.network import load_balancer
+from cloudless.agent.network.kernel import netfilter, nft
 from cloudless.agent.network.policies import Policies
 from cloudless.core.service import CatalogueService, ServiceEndpoint
 from cloudless.resources.access import keys

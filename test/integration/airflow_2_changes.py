@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pendulum
 from airflow.sdk import DAG
-from airflow_runtime import changes, legacy, old_names
+from airflow_runtime.compat import changes, legacy, old_names
 
 legacy.install()
 now = pendulum.now()

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.resources.app.updates import AppUpdatePhase

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.local import replica_data
 from cloudless.ctl.commands.machine.survey import Survey

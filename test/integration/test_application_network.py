@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.core import dns
+from cloudless.agent.core.routing import dns
 from cloudless.agent.network import namespaces
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.changes import sequence
 from cloudless.testing.changes.real import RealStage

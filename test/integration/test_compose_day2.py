@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing import fork_server
 from cloudless.testing.fabric import require_containerd, running_fabric

@@ -15,7 +15,8 @@ import pytest
 from cloudless import contexts
 from cloudless.aio import work_pool
 from cloudless.aio.clock import SystemClock
-from cloudless.console import local, manifests, streams
+from cloudless.console import local, streams
+from cloudless.console.projects import manifests
 from cloudless.core.model import Role
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.upgrade.upload import upload

@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.network import namespaces
-from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.kernel.netlink import Netlink
 from cloudless.agent.runtime.containerd import execs, labels
 from cloudless.agent.runtime.containerd.api import leases_pb2, snapshots_pb2
 from cloudless.agent.runtime.containerd.execs import ContainerdExec

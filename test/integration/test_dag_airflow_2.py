@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from cloudless import airflow_runtime
-from cloudless.airflow_runtime import changes
+from cloudless.airflow_runtime.compat import changes
 from cloudless.ctl.resources.dags import stated_settings
 from cloudless.testing.airflow.fabric import require_airflow, result
 from cloudless.testing.airflow.server import ENDED, PYTHON, PYTHON_2, packages

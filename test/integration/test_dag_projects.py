@@ -187,7 +187,7 @@ NEIGHBOURS = """
 import pendulum
 from types import SimpleNamespace
 from airflow.sdk import DAG, CronDataIntervalTimetable
-from airflow_runtime import legacy
+from airflow_runtime.compat import legacy
 dag, monday = DAG("d", schedule=CronDataIntervalTimetable("0 0 * * 1-5", "UTC")), pendulum.datetime(2026, 3, 9)
 for kind in ("scheduled", "manual"):
     run = SimpleNamespace(logical_date=monday, data_interval_end=monday.add(days=1), run_type=kind)

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.batch.files.trees import Tree
 from cloudless.batch.model import MapOptions
-from cloudless.batch.trees import Tree
 from cloudless.dask import project, requirements
 from cloudless.testing import package_files
 from cloudless.testing.waiting import until

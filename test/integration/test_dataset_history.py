@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.coordinator.workflows.triggers import dataset_history
+from cloudless.coordinator.workflows.triggers.data import dataset_history
 from cloudless.core.model import Role
 from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
 from cloudless.testing.workflow.workflow_api import WorkflowApi, workflow_api

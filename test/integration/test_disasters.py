@@ -20,7 +20,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.volumes import images as volume_images
+from cloudless.agent.volumes.disk import images as volume_images
 from cloudless.backups.control_plane.recovery_key import FILE
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError

@@ -9,7 +9,7 @@ import pytest
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.commands import ReportNode
-from cloudless.coordinator.rpc.services import images
+from cloudless.coordinator.rpc.services.image import images
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.secret import REGISTRY, SecretRecord

@@ -7,7 +7,7 @@ import random
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.images import registry as client
+from cloudless.agent.images.registries import registry as client
 from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock

@@ -15,7 +15,8 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.volumes import external, filesystems
+from cloudless.agent.volumes import external
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image

@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 import wasmtime
 
-from cloudless.agent.images import registry as client
+from cloudless.agent.images.registries import registry as client
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime

@@ -13,12 +13,13 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from cloudless.agent.network import addresses, bridge, load_balancer, namespaces, nft
+from cloudless.agent.network import addresses, bridge, load_balancer, namespaces
 from cloudless.agent.network.addresses import gateway, mesh_link
 from cloudless.agent.network.bridge import ReplicaNetworks
-from cloudless.agent.network.families import why_no_ipv6
 from cloudless.agent.network.firewall import host_firewall
-from cloudless.agent.network.netfilter import tables
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.families import why_no_ipv6
+from cloudless.agent.network.kernel.netfilter import tables
 from cloudless.agent.network.services import ServiceNetwork
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay import service

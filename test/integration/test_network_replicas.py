@@ -17,16 +17,17 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.backends import backends_of, entrances_on, without
-from cloudless.agent.network import load_balancer, namespaces, nft
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.backends import backends_of, entrances_on, without
+from cloudless.agent.network import load_balancer, namespaces
 from cloudless.agent.network import outlier_detection as silence
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.egress import denied
-from cloudless.agent.network.families import families, why_no_ipv6
 from cloudless.agent.network.isolation import Isolation, RemoteFabric
-from cloudless.agent.network.netlink import Netlink
-from cloudless.agent.network.nft import run as run_nft
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.families import families, why_no_ipv6
+from cloudless.agent.network.kernel.netlink import Netlink
+from cloudless.agent.network.kernel.nft import run as run_nft
 from cloudless.agent.network.node_ports import NodePorts
 from cloudless.agent.network.outlier_detection import OutlierDetector
 from cloudless.agent.network.policies import Policies

@@ -11,8 +11,9 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
-from cloudless.agent.core.backends import Backends
-from cloudless.agent.network import load_balancer, namespaces, nft, ports
+from cloudless.agent.core.routing.backends import Backends
+from cloudless.agent.network import load_balancer, namespaces, ports
+from cloudless.agent.network.kernel import nft
 from cloudless.testing.fabric import require_containerd
 
 pytestmark = pytest.mark.containerd

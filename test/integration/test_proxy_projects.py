@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cloudless.core.model import Role
-from cloudless.manifest.foreign.compose import proxy_config, traefik_values
+from cloudless.manifest.foreign.compose.proxy_labels import proxy_config, traefik_values
 from cloudless.resources.ingress.model import Ingress
 from cloudless.resources.proxyconfig.model import ProxyConfig
 from cloudless.testing.ctl import in_thread

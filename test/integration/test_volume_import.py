@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.archive import segments
 from cloudless.ctl.commands.volume import upload_snapshots
 from cloudless.ctl.commands.volume.target import Target

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from cloudless.agent.runtime.containerd.oci import idmap
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.backups.repository import catalog
 from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric

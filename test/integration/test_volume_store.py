@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.core.model import AssignedVolume
 from cloudless.dev import mounts

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
 from cloudless.coordinator.workloads.core.scheduler import Weights, place
+from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
 from cloudless.coordinator.workloads.core.scheduler.preemption_search import PreemptionSearch
-from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, ReplicaStatus, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, SpreadConstraint

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.api.v1.batch_pb2 import ListBatchNodesRequest
+from cloudless.batch.core import batches
 from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.workflows.batches.api import survey
 from cloudless.testing.sim_raft import mutants
@@ -16,7 +17,6 @@ from cloudless.testing.sim_workflow.profile import FAULTS, Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
 from cloudless.testing.soak import variations
 from cloudless.testing.waiting import eventually
-from cloudless.workflow import batches
 
 CALM = Profile(coordinators=1, faults=(), stalls=0.0, fault_phase_s=10.0)
 STEADY = BatchProfile(items=60, item_s=1.0, slowness=(1.0, 1.0), device_faults=())

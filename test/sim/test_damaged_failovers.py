@@ -7,9 +7,9 @@ import pytest
 
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.volumes.snapshots import mending
+from cloudless.coordinator.volumes.snapshots.copies import mending
+from cloudless.coordinator.volumes.snapshots.copies.transfer_api import TransferVolumeRequest, start_for, warnings_for
 from cloudless.coordinator.volumes.snapshots.scrubs import BeginVolumeScrub
-from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for, warnings_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_damage import ScrubAction

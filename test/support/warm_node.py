@@ -24,9 +24,9 @@ from cloudless.agent.steps.batches.feeder import Feeder
 from cloudless.agent.steps.batches.runner import ShellRunner
 from cloudless.api.v1 import artifact_pb2
 from cloudless.api.v1 import batch_pb2 as pb
+from cloudless.batch.core.artifacts import Packer, Span
 from cloudless.core.spec import BatchCommand, Container
 from cloudless.testing.waiting import eventually
-from cloudless.workflow.artifacts import Packer, Span
 
 
 class Node:

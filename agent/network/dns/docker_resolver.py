@@ -9,7 +9,8 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.network import namespaces, nft
+from cloudless.agent.network import namespaces
+from cloudless.agent.network.kernel import nft
 from cloudless.core.rules.host_name import DOCKER_RESOLVER
 
 _TABLE: Final = "ip cloudless_resolver"

@@ -21,9 +21,9 @@ from typing import Any, Final, TypeAlias
 import structlog
 from prometheus_client import Counter
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Client, Referral, ServiceResolver
-from cloudless.agent.core.service_names import zone_of
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.service_dns import Client, Referral, ServiceResolver
+from cloudless.agent.core.routing.service_names import zone_of
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.attached import AttachedReplica, NameServers
 from cloudless.agent.network.dns.upstream import Upstream

@@ -19,7 +19,7 @@ from typing import Final
 
 from prometheus_client import Counter
 
-from cloudless.agent.core import dns
+from cloudless.agent.core.routing import dns
 from cloudless.agent.network import namespaces
 
 FORWARDED = Counter(

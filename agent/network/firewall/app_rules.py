@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from cloudless.agent.network.families import Family
+from cloudless.agent.network.kernel.families import Family
 from cloudless.core.service import AppNetwork, CatalogueReplica
 from cloudless.resources.service.networks import AppReplicas, are_joined
 

@@ -13,10 +13,10 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.network import netfilter, nft
 from cloudless.agent.network.addresses import access_link, mesh_link
 from cloudless.agent.network.firewall import iptables_legacy
-from cloudless.agent.network.netfilter import Chain
+from cloudless.agent.network.kernel import netfilter, nft
+from cloudless.agent.network.kernel.netfilter import Chain
 from cloudless.agent.network.ports import table_name
 
 log = structlog.get_logger(__name__)

@@ -14,7 +14,8 @@ from typing import Final, TypeAlias
 
 import structlog
 
-from cloudless.agent.network import conntrack, namespaces, netfilter, nft
+from cloudless.agent.network import namespaces
+from cloudless.agent.network.kernel import conntrack, netfilter, nft
 from cloudless.aio.waiting import run_to_completion
 from cloudless.errors import CloudlessError
 

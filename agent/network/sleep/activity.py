@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from cloudless.agent.network.conntrack import Connection
+from cloudless.agent.network.kernel.conntrack import Connection
 from cloudless.agent.network.quiet_ports import QUIET_PORTS
 
 

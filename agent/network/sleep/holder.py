@@ -12,14 +12,15 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from cloudless.agent.core.backends import Entrance
-from cloudless.agent.network import load_balancer, nft
+from cloudless.agent.core.routing.backends import Entrance
+from cloudless.agent.network import load_balancer
 from cloudless.agent.network.catalogue import CatalogueCache
-from cloudless.agent.network.families import Family
 from cloudless.agent.network.isolation import Isolation
+from cloudless.agent.network.kernel import nft
+from cloudless.agent.network.kernel.families import Family
+from cloudless.agent.network.kernel.tables import Table, script
 from cloudless.agent.network.sleep.gate import WAITING_MAX, Gate, Key
 from cloudless.agent.network.sleep.queue import ACCEPT, DROP, REPEAT, Attempt, PacketQueue
-from cloudless.agent.network.tables import Table, script
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import run_to_completion
 from cloudless.core.model import Assignment

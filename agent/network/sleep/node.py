@@ -22,7 +22,7 @@ from cloudless.core.sleep import SleepPhase
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 if TYPE_CHECKING:
-    from cloudless.agent.core.backends import Entrance
+    from cloudless.agent.core.routing.backends import Entrance
     from cloudless.agent.network.catalogue import CatalogueCache
     from cloudless.agent.network.isolation import Isolation
     from cloudless.agent.network.sleep.activity import Activity
@@ -88,7 +88,8 @@ class NodeSleep:
 
     async def hold(self, services: Mapping[Key, CatalogueService], opened: Container[Entrance], *, whole: bool) -> None:
         """See `Holder.write`. A failure keeps workloads awake, and must not affect other services."""
-        from cloudless.agent.network import families, load_balancer
+        from cloudless.agent.network import load_balancer
+        from cloudless.agent.network.kernel import families
 
         assert self._catalogue is not None
         assert self._isolation is not None
@@ -156,7 +157,7 @@ class NodeSleep:
     async def _poll(self) -> None:
         if self._isolation is None or self._catalogue is None or not self._watched:
             return
-        from cloudless.agent.network import conntrack
+        from cloudless.agent.network.kernel import conntrack
 
         async with self._polling:
             residents, here = self._isolation.residents, self._catalogue.nodes.get(self._node_id)

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Final
 
-from cloudless.agent.network import netfilter, nft
-from cloudless.agent.network.netlink import F_ACK, attribute, attributes, request
+from cloudless.agent.network.kernel import netfilter, nft
+from cloudless.agent.network.kernel.netlink import F_ACK, attribute, attributes, request
 from cloudless.errors import Internal
 
 DROP, ACCEPT, REPEAT = 0, 1, 4

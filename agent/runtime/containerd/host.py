@@ -10,13 +10,15 @@ import shutil
 from pathlib import Path
 
 from cloudless.agent.images import builtin_images
-from cloudless.agent.network import egress, families, isolation, load_balancer, policies, ports, shaping
+from cloudless.agent.network import egress, isolation, load_balancer, policies, ports, shaping
+from cloudless.agent.network.kernel import families
 from cloudless.agent.rootless import delegation
 from cloudless.agent.rootless import host as host_network
 from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, classes, idmap, init, profiles, security, selinux
 from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, CONTROLLERS, DEVICE_PROFILES, Host
 from cloudless.agent.runtime.containerd.volumes import storage
-from cloudless.agent.volumes import filesystems, shares
+from cloudless.agent.volumes import shares
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.core.model import Feature
 from cloudless.core.rules.security import PRIVILEGED_FEATURE, USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.core.storage import volume_locations, volume_tasks

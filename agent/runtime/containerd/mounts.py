@@ -22,7 +22,7 @@ from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths, make_
 from cloudless.agent.runtime.containerd.volumes.volume_files import Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import fs_group
-from cloudless.core.downward import ReplicaFacts
+from cloudless.core.containers.downward import ReplicaFacts
 from cloudless.core.rules.file import is_file_volume, path_parts
 from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container, EphemeralVolume, all_containers

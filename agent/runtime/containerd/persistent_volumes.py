@@ -22,9 +22,10 @@ from cloudless.agent.runtime.containerd.plans import fs_group_of
 from cloudless.agent.runtime.containerd.volumes import image_volumes, storage
 from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesystem
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.agent.volumes import copy_from, filesystems, fs_group, imports
+from cloudless.agent.volumes import copy_from, fs_group, imports
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.agent.volumes.store import NEW_ROOT_MODE, VolumeStore
-from cloudless.core.copied_files import copied_files, is_only_mirrored
+from cloudless.core.containers.copied_files import copied_files, is_only_mirrored
 from cloudless.core.model import VolumeAttachment
 from cloudless.core.spec import Container, Volume, all_containers
 from cloudless.errors import FailedPrecondition, InvalidArgument

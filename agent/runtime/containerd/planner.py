@@ -35,8 +35,8 @@ from cloudless.agent.runtime.service_accounts import CONTAINER_PATH, ServiceAcco
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import Clock
 from cloudless.config import RuntimeConfig
-from cloudless.core.downward import NodeFacts, ReplicaFacts
-from cloudless.core.image_port import choose_port
+from cloudless.core.containers.downward import NodeFacts, ReplicaFacts
+from cloudless.core.containers.image_port import choose_port
 from cloudless.core.rules import security as security_rules
 from cloudless.core.rules.file import is_file_volume
 from cloudless.core.rules.volume import mount_target, root_mount

@@ -20,10 +20,10 @@ import structlog
 from google.protobuf import empty_pb2
 from opentelemetry import trace
 
-from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.pins import Origin
 from cloudless.agent.images.reference import PullSecrets
+from cloudless.agent.images.registries.credentials import AskSecrets
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
@@ -75,7 +75,7 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import cancel_all
 from cloudless.config import RegistriesConfig, RuntimeConfig
-from cloudless.core.downward import NodeFacts
+from cloudless.core.containers.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container, all_containers
 from cloudless.errors import (

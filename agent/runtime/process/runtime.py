@@ -55,7 +55,7 @@ from cloudless.agent.runtime_api import (
     StepDirectory,
 )
 from cloudless.aio.clock import Clock
-from cloudless.core.downward import NodeFacts
+from cloudless.core.containers.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container, EnvVar, all_containers
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.runtime.process import replica_secrets
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.downward import ReplicaFacts
+from cloudless.core.containers.downward import ReplicaFacts
 from cloudless.core.replacing import replace
 from cloudless.core.rules.file import path_parts
 from cloudless.core.spec import Container, Volume

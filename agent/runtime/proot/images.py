@@ -9,9 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from cloudless.agent.images import manifest_cache
 from cloudless.agent.images.builtin_images import PROGRAMS, BuiltinImage
-from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.documents import BadDocument
 from cloudless.agent.images.missed_imports import MissedImports
 from cloudless.agent.images.peers import Neighbours
@@ -19,7 +17,9 @@ from cloudless.agent.images.pins import Pins
 from cloudless.agent.images.pull_policy import ImageManager
 from cloudless.agent.images.pulls import Pulls, Tell
 from cloudless.agent.images.reference import PullSecrets
-from cloudless.agent.images.registry import Registry
+from cloudless.agent.images.registries import manifest_cache
+from cloudless.agent.images.registries.credentials import AskSecrets
+from cloudless.agent.images.registries.registry import Registry
 from cloudless.agent.images.sources import Sources
 from cloudless.agent.images.this_platform import this_platform
 from cloudless.agent.images.trust import SignatureVerifier

@@ -15,7 +15,7 @@ from typing import Final
 
 from cloudless.agent.runtime.process import landlock, records, seccomp
 from cloudless.agent.runtime.process.confine import Confinement, loader_rules
-from cloudless.core import loopback
+from cloudless.core.containers import loopback
 from cloudless.errors import FailedPrecondition
 
 OWN: Final = "/.cloudless"  # in the guest: the agent's interpreter, for `guest_init.py`

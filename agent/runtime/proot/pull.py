@@ -15,7 +15,7 @@ from cloudless.agent.images.documents import INDEX_DEPTH_MAX, BadDocument, parse
 from cloudless.agent.images.pins import Origin
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
-from cloudless.agent.images.registry import Document, mismatch
+from cloudless.agent.images.registries.registry import Document, mismatch
 from cloudless.agent.images.selection import PLATFORM_MISSING, candidates, check_config
 from cloudless.agent.images.sources import LayerSources, Sources
 from cloudless.agent.images.this_platform import this_platform

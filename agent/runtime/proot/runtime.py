@@ -13,11 +13,11 @@ from typing import Any, Final
 
 from cloudless.agent.core import health_checks
 from cloudless.agent.images import builtin_images
-from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.pins import Origin
 from cloudless.agent.images.pulls import Tell
 from cloudless.agent.images.reference import PullSecrets
+from cloudless.agent.images.registries.credentials import AskSecrets
 from cloudless.agent.runtime import step_variables, variables
 from cloudless.agent.runtime.containerd.oci import spec as oci
 from cloudless.agent.runtime.containerd.oci import users
@@ -31,8 +31,8 @@ from cloudless.agent.runtime.service_accounts import CONTAINER_PATH
 from cloudless.agent.runtime_api import ContainerView, FileAccess, Image, ImageBlob, Sandbox, StepDirectory
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
-from cloudless.core import loopback, unsandboxed
-from cloudless.core.image_port import choose_port
+from cloudless.core.containers import loopback, unsandboxed
+from cloudless.core.containers.image_port import choose_port
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.rules.file import path_parts
 from cloudless.core.rules.volume import mount_target

@@ -29,9 +29,9 @@ from cloudless.agent.images.documents import (
 )
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
-from cloudless.agent.images.registry import MISMATCH, Document, Registry, mismatch
+from cloudless.agent.images.registries.registry import MISMATCH, Document, Registry, mismatch
+from cloudless.agent.images.registries.settings import Host
 from cloudless.agent.images.selection import PLATFORM_MISSING, TRIED_MAX, candidates
-from cloudless.agent.images.settings import Host
 from cloudless.agent.runtime.wasm.modules import MODULE_BYTES_MAX, Modules
 from cloudless.agent.runtime_api import Image
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted

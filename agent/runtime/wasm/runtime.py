@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.agent import parts
-from cloudless.agent.images import manifest_cache
-from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.pull_policy import ImageManager
 from cloudless.agent.images.pulls import Pulls
 from cloudless.agent.images.reference import PullSecrets, names_registry
-from cloudless.agent.images.registry import Registry
+from cloudless.agent.images.registries import manifest_cache
+from cloudless.agent.images.registries.credentials import AskSecrets
+from cloudless.agent.images.registries.registry import Registry
 from cloudless.agent.images.trust import SignatureVerifier
 from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.process import landlock, memory, records, state
@@ -35,7 +35,7 @@ from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandb
 from cloudless.aio.clock import Clock
 from cloudless.config import RegistriesConfig
 from cloudless.core.access.signatures import SIGNATURE_MISSING
-from cloudless.core.downward import NodeFacts
+from cloudless.core.containers.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo, SignatureDemand
 from cloudless.core.replacing import replace
 from cloudless.core.rules.volume import mount_target

@@ -14,13 +14,13 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import notes, restore
-from cloudless.agent.snapshots.checksums import Checksums
+from cloudless.agent.snapshots.integrity.checksums import Checksums
 from cloudless.agent.snapshots.sync import received
 from cloudless.agent.snapshots.sync.plan import Plan
 from cloudless.agent.snapshots.sync.records import length
 from cloudless.agent.snapshots.sync.wire import Kind, Record
 from cloudless.agent.snapshots.tree import Tree, punch_hole, write_all
-from cloudless.agent.volumes import reserve
+from cloudless.agent.volumes.disk import reserve
 from cloudless.backups.repository.manifest import Entry, Parents
 from cloudless.host import linux
 

@@ -9,8 +9,8 @@ import secrets
 import stat
 from collections.abc import Iterator, Sequence
 
-from cloudless.agent.snapshots import blocks
-from cloudless.agent.snapshots.checksums import Recording
+from cloudless.agent.snapshots.integrity import blocks
+from cloudless.agent.snapshots.integrity.checksums import Recording
 from cloudless.agent.snapshots.staging import Segment
 from cloudless.agent.snapshots.sync import wire
 from cloudless.agent.snapshots.sync.index import Index

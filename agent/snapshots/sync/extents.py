@@ -15,7 +15,7 @@ from collections.abc import Container, Sequence
 from typing import Final
 
 from cloudless.agent.snapshots import reflinks
-from cloudless.agent.snapshots.blocks import BLOCK_BYTES, merged
+from cloudless.agent.snapshots.integrity.blocks import BLOCK_BYTES, merged
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import Segment
 from cloudless.agent.snapshots.tree import Range, allocated, punch_hole, without

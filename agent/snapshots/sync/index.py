@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.snapshots.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES, HOLE, UNKNOWN
 from cloudless.agent.snapshots.file_cache import boot_id
+from cloudless.agent.snapshots.integrity.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES, HOLE, UNKNOWN
 from cloudless.agent.snapshots.sync.plan import Known, Listing, joined, split
 
 _FORMAT: Final = 1

@@ -14,11 +14,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from cloudless.agent.snapshots import checksums
+from cloudless.agent.snapshots.integrity import checksums
 from cloudless.agent.snapshots.sync import apply, plan, received, state, wire
 from cloudless.agent.snapshots.sync.state import CopyState
 from cloudless.agent.snapshots.sync.wire import Frame, Record
-from cloudless.agent.volumes.images import RECEIVED
+from cloudless.agent.volumes.disk.images import RECEIVED
 from cloudless.errors import Corrupt, FailedPrecondition
 from cloudless.host.files import make_private_directory, sync_directory, write_private
 

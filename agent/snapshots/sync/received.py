@@ -13,9 +13,9 @@ import stat
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from cloudless.agent.snapshots import lost_files
-from cloudless.agent.snapshots.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES
-from cloudless.agent.snapshots.checksums import GROUP_DIGESTS_BYTES, Checksums
+from cloudless.agent.snapshots.integrity import lost_files
+from cloudless.agent.snapshots.integrity.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES
+from cloudless.agent.snapshots.integrity.checksums import GROUP_DIGESTS_BYTES, Checksums
 from cloudless.agent.snapshots.sync.plan import Plan
 from cloudless.agent.snapshots.sync.records import digests_of
 from cloudless.agent.snapshots.sync.wire import Kind, Record

@@ -20,9 +20,10 @@ from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.agent.snapshots import blocks, checksums, notes
-from cloudless.agent.snapshots.checksums import Checksums, Recording
-from cloudless.agent.snapshots.inspection import Disk, read_from_disk
+from cloudless.agent.snapshots import notes
+from cloudless.agent.snapshots.integrity import blocks, checksums
+from cloudless.agent.snapshots.integrity.checksums import Checksums, Recording
+from cloudless.agent.snapshots.integrity.inspection import Disk, read_from_disk
 from cloudless.agent.snapshots.sync import apply, plan, received, state, wire
 from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.link import Link

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable, Iterator
 
-from cloudless.agent.snapshots.blocks import BLOCK_BYTES, GROUP_BYTES, HOLE, digests
+from cloudless.agent.snapshots.integrity.blocks import BLOCK_BYTES, GROUP_BYTES, HOLE, digests
 from cloudless.agent.snapshots.sync.wire import Kind, Record
 from cloudless.agent.snapshots.tree import Range
 

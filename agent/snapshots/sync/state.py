@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.volumes.images import RECEIVED
+from cloudless.agent.volumes.disk.images import RECEIVED
 from cloudless.host.files import write_private
 
 PEER_UNREACHABLE: Final = "PeerUnreachable"

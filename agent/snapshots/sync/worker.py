@@ -9,11 +9,12 @@ import socket
 from pathlib import Path
 from typing import Any
 
-from cloudless.agent.snapshots import checksums, process
+from cloudless.agent.snapshots import process
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX, Freezer
-from cloudless.agent.snapshots.inspection import Inspector
+from cloudless.agent.snapshots.integrity import checksums
+from cloudless.agent.snapshots.integrity.inspection import Inspector
+from cloudless.agent.snapshots.integrity.scrub import Received, Scrub
 from cloudless.agent.snapshots.listing import Listing
-from cloudless.agent.snapshots.scrub import Received, Scrub
 from cloudless.agent.snapshots.sync import index, link, state
 from cloudless.agent.snapshots.sync.extents import EarlierClones
 from cloudless.agent.snapshots.sync.journal import Journal

@@ -16,9 +16,9 @@ from typing import BinaryIO, Final, Literal
 
 from cloudless.agent.steps.shared_files import regular
 from cloudless.archive import tarstream
+from cloudless.batch.core import artifacts, batch_files
+from cloudless.batch.core.artifacts import Span
 from cloudless.errors import InvalidArgument
-from cloudless.workflow import artifacts, batch_files
-from cloudless.workflow.artifacts import Span
 
 INDEX: Final = "index"
 _BYTES_MAX: Final = 64 * 2**30

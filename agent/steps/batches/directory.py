@@ -33,11 +33,11 @@ from cloudless.agent.steps.batches.result import Packing
 from cloudless.agent.steps.batches.view import HELD, OWN, WORK, Changes, View, host_of
 from cloudless.agent.steps.shared_files import entered, regular, remove
 from cloudless.archive import tarstream
+from cloudless.batch.core import batch_files
+from cloudless.batch.core.invocation import SLOT, Invoker
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
 from cloudless.host.trees import empty_tree
-from cloudless.workflow import batch_files
-from cloudless.workflow.invocation import SLOT, Invoker
 
 CHECKPOINT: Final = "checkpoint"
 STDIN: Final = "stdin"

@@ -17,10 +17,10 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
 from cloudless.agent.steps.shared_files import entered, regular, remove
 from cloudless.archive import tarstream
+from cloudless.batch.core import relocation
+from cloudless.batch.core.artifacts import Span
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
-from cloudless.workflow import relocation
-from cloudless.workflow.artifacts import Span
 
 PACKAGES: Final = "packages"
 PROGRAMS: Final = "programs"

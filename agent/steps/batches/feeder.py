@@ -16,10 +16,10 @@ import structlog
 from cloudless.agent.steps.batches.estimates import STALL_S, Cost, Estimates
 from cloudless.aio.backoff import Backoff
 from cloudless.api.v1 import batch_pb2 as pb
+from cloudless.batch.core import batches
+from cloudless.batch.core.artifacts import Span
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import CloudlessError, InvalidArgument
-from cloudless.workflow import batches
-from cloudless.workflow.artifacts import Span
 
 log = structlog.get_logger(__name__)
 

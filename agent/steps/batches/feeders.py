@@ -26,11 +26,11 @@ from cloudless.agent.steps.batches.transfers import Sharing, Transfers
 from cloudless.agent.steps.batches.usage import Meter
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
+from cloudless.batch.core import batch_names, batches
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import ResourceAmounts
 from cloudless.errors import CloudlessError, NotFound
 from cloudless.observe.replica_text import ReplicaMask
-from cloudless.workflow import batch_names, batches
 
 log = structlog.get_logger(__name__)
 

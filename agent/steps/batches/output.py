@@ -11,9 +11,9 @@ from typing import Final
 
 from cloudless.agent.steps.artifacts import blocking
 from cloudless.agent.steps.shared_files import entered, regular
+from cloudless.batch.core import batches
 from cloudless.host.files import opened
 from cloudless.observe.replica_text import ReplicaMask
-from cloudless.workflow import batches
 
 _POLL_S: Final = 0.2
 _READ_BYTES: Final = 64 * 2**10

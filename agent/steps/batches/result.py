@@ -16,10 +16,10 @@ from cloudless.agent.steps.batches.project import opened
 from cloudless.agent.steps.batches.view import WORK, Changes, parts_of
 from cloudless.agent.steps.shared_files import entered, regular
 from cloudless.archive import tarstream
+from cloudless.batch.core import artifacts, batch_files, batches
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
 from cloudless.wording import listed
-from cloudless.workflow import artifacts, batch_files, batches
 
 FAILURE_FILES_BYTES_MAX: Final = 64 * 2**20  # each attempt sends them
 _TEXT_BYTES_MAX: Final = 16 * 2**20

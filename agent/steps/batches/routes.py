@@ -19,12 +19,12 @@ from prometheus_client import Counter
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.tasks import TaskSet
 from cloudless.api.v1 import artifact_pb2 as pb
-from cloudless.batch.direct import Answer, Request
+from cloudless.batch.core import artifacts
+from cloudless.batch.core.artifacts import Span
+from cloudless.batch.core.batches import CLIENT_AWAY
+from cloudless.batch.transfer.direct import Answer, Request
 from cloudless.errors import CloudlessError, NotFound
 from cloudless.observe.counters import from_zero
-from cloudless.workflow import artifacts
-from cloudless.workflow.artifacts import Span
-from cloudless.workflow.batches import CLIENT_AWAY
 
 CACHE, CLIENT, NODE, COORDINATOR = "cache", "client", "node", "coordinator"
 FETCHED = from_zero(

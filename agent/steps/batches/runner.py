@@ -20,10 +20,10 @@ from cloudless.agent.steps.batches.view import OWN
 from cloudless.agent.steps.checkpoint import Checkpoint
 from cloudless.agent.steps.shared_files import filling
 from cloudless.aio.tasks import cancel_all
+from cloudless.batch.core import batch_files, batches
+from cloudless.batch.core.artifacts import Span
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
-from cloudless.workflow import batch_files, batches
-from cloudless.workflow.artifacts import Span
 
 _RETRY_S: Final = 5.0
 _FILES_AT_ONCE: Final = 8

@@ -18,11 +18,11 @@ from cloudless.agent.rootless import host as host_network
 from cloudless.agent.steps.artifacts import Artifacts, blocking
 from cloudless.agent.steps.batches.routes import CACHE, FETCHED, Routes
 from cloudless.api.v1 import artifact_pb2 as pb
-from cloudless.batch import direct
-from cloudless.batch.direct import Answer, Request
+from cloudless.batch.core import artifacts
+from cloudless.batch.core.artifacts import Digest, Span
+from cloudless.batch.transfer import direct
+from cloudless.batch.transfer.direct import Answer, Request
 from cloudless.errors import NotFound
-from cloudless.workflow import artifacts
-from cloudless.workflow.artifacts import Digest, Span
 
 log = structlog.get_logger(__name__)
 

@@ -6,11 +6,11 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from cloudless.core.containers.sources import SOURCE_OF_CLASS, Source, sources_of
 from cloudless.core.rules.env import env_violations, text_violations
 from cloudless.core.rules.image import source_violations
 from cloudless.core.rules.security import CONTAINER_CLASSES, confinement_violations, outside_violations
 from cloudless.core.rules.volume import SIZE_LIMIT_BYTES_MIN, mounts_violations
-from cloudless.core.sources import SOURCE_OF_CLASS, Source, sources_of
 from cloudless.core.spec import (
     Capabilities,
     Container,

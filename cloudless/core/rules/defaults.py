@@ -11,8 +11,8 @@ import dataclasses
 from functools import cache
 from typing import Any, Final, TypeVar
 
-from cloudless.core.host_access import is_counted
-from cloudless.core.leases import LEASE_MS
+from cloudless.core.nodes.host_access import is_counted
+from cloudless.core.nodes.leases import LEASE_MS
 from cloudless.core.quick import replace
 from cloudless.core.rules.host_access import normalized
 from cloudless.core.rules.job import RUN_RETRIES, UNBOUNDED_RETRIES

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.core.downward import field_violations, resource_field_violations
+from cloudless.core.containers.downward import field_violations, resource_field_violations
 from cloudless.core.rules.file import key_violations, source_name_violations
 from cloudless.core.spec import (
     Container,

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from cloudless.core.downward import field_violations, resource_field_violations
+from cloudless.core.containers.downward import field_violations, resource_field_violations
 from cloudless.core.spec import ConfigMapVolume, ConfigVolume, DownwardFile, ProjectedVolume, SecretVolume, Volume
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation

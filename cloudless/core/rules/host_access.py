@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.core.host_access import is_counted, split_entry
+from cloudless.core.nodes.host_access import is_counted, split_entry
 from cloudless.core.spec import Container, Device, HostPathVolume, WorkloadSpec, containers_by_path
 from cloudless.core.violations import Violation, at_most, bounded
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core.leases import LEASE_MS_MAX, LEASE_MS_MIN
+from cloudless.core.nodes.leases import LEASE_MS_MAX, LEASE_MS_MIN
 from cloudless.core.spec import Disruption
 from cloudless.core.violations import Violation
 

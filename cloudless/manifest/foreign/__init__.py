@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from cloudless.core.image_port import IMAGE_PORT
+from cloudless.core.containers.image_port import IMAGE_PORT
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.foreign import compose, kubernetes
 from cloudless.manifest.foreign.compose.files.loading import load_project

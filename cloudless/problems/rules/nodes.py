@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cloudless.api.v1 import types_pb2
-from cloudless.core import offline_boot
+from cloudless.core.nodes import offline_boot
 from cloudless.findings import missed
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.coordinators import MOVED_STEP

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core.image_port import IMAGE_PORT
-from cloudless.core.node_ports import NODE_PORTS_LABEL
+from cloudless.core.containers.image_port import IMAGE_PORT
+from cloudless.core.nodes.node_ports import NODE_PORTS_LABEL
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.service.publication import REMEDY, closed_ports
 

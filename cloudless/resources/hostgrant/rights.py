@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from cloudless.core.host_access import (
+from cloudless.core.model import NodeGrant
+from cloudless.core.nodes.host_access import (
     READ_ONLY_SUFFIX,
     access_name,
     is_device_listed,
@@ -13,7 +14,6 @@ from cloudless.core.host_access import (
     is_written,
     split_entry,
 )
-from cloudless.core.model import NodeGrant
 from cloudless.core.remembered import remembered
 from cloudless.core.rules.security import DANGEROUS_CAPABILITIES, SYSCTLS, merged
 from cloudless.core.spec import WorkloadSpec, all_containers

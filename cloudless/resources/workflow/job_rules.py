@@ -8,15 +8,16 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from cloudless.batch.core import batches
+from cloudless.batch.core.interpreters import scripts
 from cloudless.core.fields import KEY
 from cloudless.core.rules import validation
 from cloudless.core.spec import Container, RestartPolicy, Substitution, WorkloadSpec, WorkloadType, containers_by_path
 from cloudless.resources.workflow.checker import Checker
 from cloudless.resources.workflow.model import WorkflowStep
-from cloudless.workflow import batches, step_jobs
+from cloudless.workflow import step_jobs
 from cloudless.workflow.engine.model.graph import Executor, Work
 from cloudless.workflow.engine.values import templates
-from cloudless.workflow.interpreters import scripts
 
 _TEMPLATED: Final = re.compile(r"\.(initC|c)ontainers\[\d+\]\.((command|args)\[\d+\]|env\[\d+\]\.value)")
 _VARIABLE: Final = re.compile(r"\$\$|\$\(([^()]+)\)")

@@ -34,7 +34,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import check_parts, expected_revision, read
-from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.services.workload.admission import role_in
 from cloudless.core.model import Role
 from cloudless.core.policy import Policy, PolicySpec
 from cloudless.core.rules import defaults

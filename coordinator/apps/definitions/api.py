@@ -31,7 +31,7 @@ from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method
 from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.coordinator.rpc.review import plan_message
-from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.services.workload.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

@@ -33,7 +33,7 @@ from cloudless.coordinator.network.core.taken_down import exists
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current as current_call
 from cloudless.coordinator.rpc.review import accepted
-from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.services.workload.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.storage.buckets.state import PutBucket
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow

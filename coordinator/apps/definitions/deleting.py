@@ -18,7 +18,7 @@ from cloudless.coordinator.apps.definitions.state import DeleteApp, PutApp
 from cloudless.coordinator.apps.updates.trial import last_verdict
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.rpc.call import current as current_call
-from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.services.workload.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.volumes.core.inventory import mounting
 from cloudless.core.replacing import replace

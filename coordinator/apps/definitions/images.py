@@ -17,7 +17,7 @@ from cloudless.coordinator.apps.definitions.state import PutApp, RecordPulledIma
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.services.admission import Admissions
+from cloudless.coordinator.rpc.services.workload.admission import Admissions
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.workloads.core.image_digests import used_by
 from cloudless.coordinator.workloads.image_resolution import PullReport, pull_images, resolve_images

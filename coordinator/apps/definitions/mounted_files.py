@@ -17,7 +17,7 @@ from cloudless.coordinator.apps.definitions import contents
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.volumes.persistent.files_api import compare, has_copies, stored_files
-from cloudless.core.copied_files import CopiedFiles, copied_files, deletion_annotation
+from cloudless.core.containers.copied_files import CopiedFiles, copied_files, deletion_annotation
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec

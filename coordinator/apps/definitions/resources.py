@@ -12,9 +12,9 @@ from cloudless.coordinator.apps.core.members import Name
 from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.request_reading import read
-from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure
-from cloudless.coordinator.rpc.services.workloads import BATCH_MAX, puts_of
+from cloudless.coordinator.rpc.services.workload.admission import Admissions
+from cloudless.coordinator.rpc.services.workload.workloads import BATCH_MAX, puts_of
 from cloudless.coordinator.rpc.staging import Stage
 from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError, InvalidArgument, from_code

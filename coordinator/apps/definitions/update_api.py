@@ -20,7 +20,7 @@ from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default,
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
-from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.services.workload.admission import role_in
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.rules.validation import validate_metadata

@@ -43,7 +43,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.review import plan_message
 from cloudless.coordinator.rpc.staging import Stage, transact
-from cloudless.core.image_port import image_port
+from cloudless.core.containers.image_port import image_port
 from cloudless.core.model import Role
 from cloudless.core.service import Service
 from cloudless.core.sleep import SLEEP

@@ -16,7 +16,7 @@ from cloudless.coordinator.rpc.access import LOGIN, in_namespace, namespace_or_d
 from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
-from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.services.workload.admission import role_in
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import CloudlessError, Conflict, InvalidArgument, Unauthenticated

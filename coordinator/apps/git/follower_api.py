@@ -28,7 +28,7 @@ from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.channels import start_message
-from cloudless.coordinator.rpc.services.images import import_image
+from cloudless.coordinator.rpc.services.image.images import import_image
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace

@@ -13,7 +13,7 @@ from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import Replica, WorkloadPhase, WorkloadRecord
-from cloudless.core.node_labels import value_of
+from cloudless.core.nodes.node_labels import value_of
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.rules.security import USER_NAMESPACES_FEATURE

@@ -11,7 +11,7 @@ from typing import Final
 
 from cloudless.coordinator.apps.git.state import followed
 from cloudless.core import spec as s
-from cloudless.core.leases import EARLIER_LEASE_MS
+from cloudless.core.nodes.leases import EARLIER_LEASE_MS
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.git_follower.names import IMAGE, NAME, PRIVATE, SCRIPT, WORK

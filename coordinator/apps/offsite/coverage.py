@@ -12,7 +12,7 @@ from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.backup.coverage import fingerprint
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.apply.imports import ImportedImage
-from cloudless.coordinator.rpc.services.held_images import of_workflow
+from cloudless.coordinator.rpc.services.image.held_images import of_workflow
 from cloudless.coordinator.storage.buckets import grants
 from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled, with_policy
 from cloudless.coordinator.storage.snapshots import rules as bucket_rules

@@ -27,7 +27,7 @@ from cloudless.coordinator.backup.upload import in_daemon_thread
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core import image_access
 from cloudless.coordinator.rpc.services.channels import frames
-from cloudless.coordinator.rpc.services.imported_images import imported_as
+from cloudless.coordinator.rpc.services.image.imported_images import imported_as
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, SavedCopy
 from cloudless.core.rules.image import is_digest

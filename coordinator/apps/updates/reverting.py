@@ -23,9 +23,9 @@ from cloudless.coordinator.volumes.core.snapshots import (
     repository_of,
 )
 from cloudless.coordinator.volumes.core.transfers import undecided
-from cloudless.coordinator.volumes.snapshots import starts
 from cloudless.coordinator.volumes.snapshots.checks import BeginSnapshotCheck, checker_of
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, TransferStep
+from cloudless.coordinator.volumes.snapshots.copies import starts
 from cloudless.coordinator.workloads.core.stops import USER
 from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.core.model import Severity

@@ -10,7 +10,8 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.inventory import has_volumes, is_available, may_mount, takes_snapshots
 from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots, snapshots_of
 from cloudless.coordinator.volumes.core.writers import writable
-from cloudless.coordinator.volumes.snapshots import mounts, starts
+from cloudless.coordinator.volumes.snapshots import mounts
+from cloudless.coordinator.volumes.snapshots.copies import starts
 from cloudless.core.model import WorkloadRecord
 from cloudless.resources.app.model import App
 from cloudless.resources.app.updates import KEEP, AppUpdatePolicy

@@ -10,7 +10,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.image_platforms import SCHEMA, lacking_image
 from cloudless.core.model import Severity
-from cloudless.core.platforms import PLATFORM_MISSING
+from cloudless.core.nodes.platforms import PLATFORM_MISSING
 from cloudless.core.replacing import replace
 
 

@@ -15,10 +15,10 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.topology import value_of
 from cloudless.coordinator.network.core.address_owners import has_address
 from cloudless.coordinator.workloads.core.waking import sleep_of_service
-from cloudless.core import loopback, relayed, unsandboxed
-from cloudless.core.image_port import IMAGE_PORT, image_port
+from cloudless.core.containers import loopback, relayed, unsandboxed
+from cloudless.core.containers.image_port import IMAGE_PORT, image_port
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
-from cloudless.core.node_ports import opens_node_ports
+from cloudless.core.nodes.node_ports import opens_node_ports
 from cloudless.core.ordinals import ORDINAL_LABELS, has_ordinals, ordinal_labels, replica_name
 from cloudless.core.replacing import replace
 from cloudless.core.service import (

@@ -15,8 +15,8 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.address_owners import has_address
 from cloudless.coordinator.network.core.endpoints import labels_of
 from cloudless.coordinator.workloads.core.assignments import same_for_nodes
-from cloudless.core import relayed
-from cloudless.core.image_port import IMAGE_PORT, image_port
+from cloudless.core.containers import relayed
+from cloudless.core.containers.image_port import IMAGE_PORT, image_port
 from cloudless.core.model import Replica
 from cloudless.core.ordinals import ORDINAL_LABELS, has_ordinals
 from cloudless.core.service import CatalogueReplica

@@ -17,7 +17,7 @@ from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.network.core.endpoints import entrances_of
 from cloudless.core.model import Node, NodeState
-from cloudless.core.node_ports import ABSENT, OPEN, port_key
+from cloudless.core.nodes.node_ports import ABSENT, OPEN, port_key
 from cloudless.core.quick import quick_frozen
 from cloudless.core.service import Service
 from cloudless.core.spec import Metadata

@@ -14,7 +14,7 @@ from cloudless.coordinator.network.core.endpoints import endpoints_of, entrances
 from cloudless.coordinator.network.core.ping_targets import tcp_ports
 from cloudless.coordinator.network.core.policies import admits_process, admits_replica
 from cloudless.coordinator.network.core.served import is_ingress_node
-from cloudless.core import relayed
+from cloudless.core.containers import relayed
 from cloudless.core.model import Replica
 from cloudless.core.service import EVERYBODY, Service
 from cloudless.core.spec import all_containers

@@ -32,7 +32,7 @@ from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.method import WRITE, Method
 from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.coordinator.rpc.services import compose_values
-from cloudless.coordinator.rpc.services.admission import Admissions, role_in
+from cloudless.coordinator.rpc.services.workload.admission import Admissions, role_in
 from cloudless.coordinator.rpc.staging import Stage, transact
 from cloudless.core import allowance
 from cloudless.core.model import Role

@@ -11,9 +11,9 @@ from aiohttp.http_exceptions import HttpProcessingError
 from google.protobuf.message import Message
 
 from cloudless.aio import work_pool
-from cloudless.coordinator.rpc import request_timeout
 from cloudless.coordinator.rpc.call import ANONYMOUS, current
 from cloudless.coordinator.rpc.gateway.manifests import YAML, fill_manifests
+from cloudless.coordinator.rpc.listeners import request_timeout
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
 from cloudless.request_size import WORKLOAD_BYTES_MAX, check_request_size

@@ -23,7 +23,6 @@ from aiohttp.http_exceptions import HttpProcessingError
 from google.protobuf.message import Message
 
 from cloudless.console.server import Console
-from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, filled
@@ -32,8 +31,9 @@ from cloudless.coordinator.rpc.gateway.foreign import ForeignGateway, api_at
 from cloudless.coordinator.rpc.gateway.manifests import YAML, warning_headers
 from cloudless.coordinator.rpc.gateway.routes import find
 from cloudless.coordinator.rpc.interceptors.authentication import Authentication
+from cloudless.coordinator.rpc.listeners import addresses
+from cloudless.coordinator.rpc.listeners.probation import Probation
 from cloudless.coordinator.rpc.pipeline import Pipeline
-from cloudless.coordinator.rpc.probation import Probation
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated

@@ -30,13 +30,13 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import read
-from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.stakes import forecast_stakes
-from cloudless.coordinator.rpc.services.workloads import BATCH_MAX, puts_of
+from cloudless.coordinator.rpc.services.workload.admission import Admissions
+from cloudless.coordinator.rpc.services.workload.workloads import BATCH_MAX, puts_of
 from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
 from cloudless.coordinator.workloads.core.scheduler.plan import place
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
-from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import Node, NodeState, NodeUsage, Replica, WorkloadRecord
 from cloudless.core.rules import defaults

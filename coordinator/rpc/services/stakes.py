@@ -18,8 +18,8 @@ from cloudless.coordinator.volumes.core.at_stake import NodeReports, Stake
 from cloudless.coordinator.workloads.core.records.resources import template_of
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.coordinator.workloads.core.stops import restarting_with
+from cloudless.core.containers.sources import IMAGE_RUNTIMES
 from cloudless.core.model import Replica, RolloutAction
-from cloudless.core.sources import IMAGE_RUNTIMES
 from cloudless.errors import CloudlessError
 
 _REPORTING_SCHEMA: Final = 14  # from this schema on, agents report image volumes

@@ -11,8 +11,8 @@ from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.volumes.core.inventory import holds_data, users
 from cloudless.coordinator.volumes.core.snapshots import held_by, is_usable
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.core.containers.sources import IMAGE_RUNTIMES
 from cloudless.core.model import Replica
-from cloudless.core.sources import IMAGE_RUNTIMES
 from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated import image_volumes

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.core.host_access import READ_ONLY_SUFFIX, is_within, listing_command, path_refusal
 from cloudless.core.model import Node
+from cloudless.core.nodes.host_access import READ_ONLY_SUFFIX, is_within, listing_command, path_refusal
 from cloudless.core.replacing import replace
 from cloudless.core.rules.security import DEDICATED_FEATURE, PRIVILEGED_FEATURE
 from cloudless.core.spec import Metadata

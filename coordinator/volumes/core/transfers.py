@@ -21,8 +21,8 @@ from cloudless.coordinator.volumes.core.inventory import (
 )
 from cloudless.coordinator.volumes.core.standbys import shown_standby
 from cloudless.coordinator.volumes.core.table import TRANSFER_SCHEMA
-from cloudless.core import leases
 from cloudless.core.model import Replica, WorkloadRecord
+from cloudless.core.nodes import leases
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
 from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase, is_external

@@ -10,9 +10,9 @@ from cloudless.coordinator.volumes.core import at_stake
 from cloudless.coordinator.volumes.core.inventory import volumes_on
 from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.core.containers.sources import IMAGE_RUNTIMES
 from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.quick import quick_frozen
-from cloudless.core.sources import IMAGE_RUNTIMES
 from cloudless.core.storage.host_data import is_within, written_host_paths
 from cloudless.resources.snapshotschedule.model import EXEMPT
 

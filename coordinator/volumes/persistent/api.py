@@ -22,7 +22,7 @@ from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent import files_api
 from cloudless.coordinator.volumes.persistent.state import TABLE, DeleteVolume, PutVolume
 from cloudless.coordinator.volumes.snapshots import default_snapshots, keepers, mounts
-from cloudless.coordinator.volumes.snapshots.plan_standbys import default_obstacle
+from cloudless.coordinator.volumes.snapshots.copies.plan_standbys import default_obstacle
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

@@ -20,11 +20,11 @@ from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
 from cloudless.coordinator.volumes.core.standbys import is_standby
 from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA
 from cloudless.coordinator.volumes.core.transfers import has_transfer
+from cloudless.coordinator.volumes.snapshots.copies.plan_standbys import plan_standbys
+from cloudless.coordinator.volumes.snapshots.copies.plan_transfers import plan_transfers
+from cloudless.coordinator.volumes.snapshots.copies.rules import transfer_of
+from cloudless.coordinator.volumes.snapshots.copies.starts import has_failed_over
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import plan_repository, plan_snapshots
-from cloudless.coordinator.volumes.snapshots.plan_standbys import plan_standbys
-from cloudless.coordinator.volumes.snapshots.plan_transfers import plan_transfers
-from cloudless.coordinator.volumes.snapshots.rules import transfer_of
-from cloudless.coordinator.volumes.snapshots.starts import has_failed_over
 from cloudless.coordinator.workloads.core.reconcile import Plan
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.remembered import remembered

@@ -15,11 +15,10 @@ from cloudless.coordinator.volumes.snapshots import (
     losses,
     passwords,
     results,
-    rounds,
     scrubs,
-    transfers,
 )
 from cloudless.coordinator.volumes.snapshots import commands as c
+from cloudless.coordinator.volumes.snapshots.copies import rounds, transfers
 
 TABLE: Final = SNAPSHOTS
 TABLES: Final = (REPOSITORIES,)

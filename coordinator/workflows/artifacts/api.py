@@ -6,6 +6,7 @@ import contextlib
 from typing import Any, Final
 
 from cloudless.api.v1 import artifact_pb2 as pb
+from cloudless.batch.core.artifacts import NODE_GROUP_PREFIX, STEP_GROUP, Span
 from cloudless.coordinator.cluster import move
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
@@ -19,7 +20,6 @@ from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles, scope
 from cloudless.coordinator.workflows.core.records import current_version
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
-from cloudless.workflow.artifacts import NODE_GROUP_PREFIX, STEP_GROUP, Span
 
 _SCHEMA: Final = 18
 _NAMES_MAX: Final = 100

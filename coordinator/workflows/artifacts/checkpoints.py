@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from cloudless.batch.core import artifacts
 from cloudless.coordinator.workflows.artifacts.files import scope_of
 from cloudless.coordinator.workflows.jobs.results import attempt_on
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.errors import FailedPrecondition
-from cloudless.workflow import artifacts
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import NOTE, Run
 from cloudless.workflow.engine.values import json_values

@@ -10,10 +10,10 @@ from typing import Final, Protocol
 
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import artifact_pb2 as pb
+from cloudless.batch.core import artifacts
 from cloudless.coordinator.workflows.artifacts.board import Board
 from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, Unavailable
-from cloudless.workflow import artifacts
 
 _PEER_S: Final = 10.0
 _OFFER_S: Final = 1.0

@@ -14,12 +14,12 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from cloudless.batch.core import artifacts
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted, Unavailable
 from cloudless.host import disk_room
 from cloudless.host.files import make_private_directory, write_atomic
-from cloudless.workflow import artifacts
 
 FORMAT: Final = b"\x01"
 _SCOPE: Final = re.compile(r"[0-9]{1,19}-[0-9a-f]{16}")

@@ -8,6 +8,7 @@ from typing import Final
 
 import structlog
 
+from cloudless.batch.core.artifacts import STEP_GROUP
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.artifacts import checkpoints
 from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles, scope_of
@@ -15,7 +16,6 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.errors import CloudlessError
-from cloudless.workflow.artifacts import STEP_GROUP
 
 log = structlog.get_logger(__name__)
 

@@ -14,6 +14,8 @@ from prometheus_client import Counter as Metric
 
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.api.v1 import object_pb2
+from cloudless.batch.core import batches
+from cloudless.batch.core.artifacts import Span
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import AGENT, in_namespace, namespace_or_default, operate, view
 from cloudless.coordinator.rpc.backend import Backend, required
@@ -30,8 +32,6 @@ from cloudless.coordinator.workloads.core.scheduler.eligibility import refusals
 from cloudless.core.storage.bucket_access import is_internal
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.bucket.model import Bucket
-from cloudless.workflow import batches
-from cloudless.workflow.artifacts import Span
 
 WAIT_MS_MAX: Final = 10_000
 _COPIED_MAX: Final = 10_000

@@ -17,6 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cloudless.api.v1 import batch_pb2 as pb
+from cloudless.batch.core import artifacts, batches
 from cloudless.coordinator.workflows.batches import standing
 from cloudless.coordinator.workflows.batches.pools import Pool
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
@@ -24,7 +25,6 @@ from cloudless.coordinator.workflows.runs.index import RunIndex
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.model import Replica
 from cloudless.core.spec import BatchCommand
-from cloudless.workflow import artifacts, batches
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import NOTE, Failure, Role, Run, Stage, Status, Token, task_input
 from cloudless.workflow.engine.values import json_values

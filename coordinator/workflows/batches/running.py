@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from cloudless.api.v1 import batch_pb2 as pb
+from cloudless.batch.core import batches
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import BATCH_LEASED
-from cloudless.workflow import batches
 from cloudless.workflow.engine.model.graph import Graph
 from cloudless.workflow.engine.model.run import Run, Token, task_input
 

@@ -17,7 +17,7 @@ from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.request_reading import check_parts, expected_revision
-from cloudless.coordinator.rpc.services.admission import Admissions, role_in
+from cloudless.coordinator.rpc.services.workload.admission import Admissions, role_in
 from cloudless.coordinator.workflows.definitions import processes
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.jobs import bucket

@@ -14,7 +14,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.channels import (
     frames,
 )
-from cloudless.coordinator.rpc.services.logs_exec import ALL_LINES
+from cloudless.coordinator.rpc.services.workload.logs_exec import ALL_LINES
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.jobs.item_output import output_of

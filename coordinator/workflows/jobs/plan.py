@@ -13,7 +13,7 @@ from cloudless.coordinator.workflows.jobs.jobs import name_of, placement_hints
 from cloudless.coordinator.workflows.runs.index import JOB, bucket_of
 from cloudless.coordinator.workloads.core.records import retries, suspension
 from cloudless.core.model import Replica, ReplicaPhase, RunPhase, WorkloadRecord
-from cloudless.core.platforms import PLATFORM_MISSING
+from cloudless.core.nodes.platforms import PLATFORM_MISSING
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.graph import Graph, Node
 from cloudless.workflow.engine.model.run import Run, Stage, Token

@@ -17,7 +17,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.rpc.services.channels import frames
-from cloudless.coordinator.rpc.services.held_images import jobs_of
+from cloudless.coordinator.rpc.services.image.held_images import jobs_of
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workflows.core import image_copies
 from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion, current_version

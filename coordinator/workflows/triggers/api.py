@@ -28,9 +28,7 @@ from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.sources.status import Sources
 from cloudless.coordinator.workflows.triggers import (
     backfills,
-    dataset_history,
     dates,
-    lineage,
     loop,
     metrics,
     pipelines,
@@ -39,6 +37,7 @@ from cloudless.coordinator.workflows.triggers import (
     schedules,
     timers,
 )
+from cloudless.coordinator.workflows.triggers.data import dataset_history, lineage
 from cloudless.coordinator.workflows.triggers.declarations import scheduled_input
 from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.coordinator.workflows.triggers.records import Backfill, Receipt, Reprocess

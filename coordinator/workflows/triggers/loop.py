@@ -20,12 +20,9 @@ from cloudless.coordinator.workflows.triggers import (
     agenda,
     backfills,
     correlation,
-    dataset_starts,
-    datasets,
     deadlines,
     failures,
     messages,
-    partitions,
     pools,
     queueing,
     records,
@@ -34,6 +31,7 @@ from cloudless.coordinator.workflows.triggers import (
 )
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog, clean_up
+from cloudless.coordinator.workflows.triggers.data import dataset_starts, datasets, partitions
 from cloudless.core import shares
 from cloudless.errors import CloudlessError
 from cloudless.workflow.engine.model.run import PublishMessage, Run

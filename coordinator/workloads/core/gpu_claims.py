@@ -7,8 +7,8 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records.runs import is_result
-from cloudless.core import gpus
 from cloudless.core.model import FilterRejection, PlacementDecision
+from cloudless.core.nodes import gpus
 from cloudless.core.spec import WorkloadSpec
 
 GPUS: Final = "gpus"  # the name of the filter for GPUs that are in use

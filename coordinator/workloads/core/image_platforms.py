@@ -17,11 +17,11 @@ from cloudless.coordinator.volumes.core.inventory import has_volumes
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
 from cloudless.coordinator.workloads.core.scheduler.platforms import PLATFORM, missing_platforms
 from cloudless.coordinator.workloads.core.scheduler.table import nodes_of
+from cloudless.core.containers.sources import Source, sources_for
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
-from cloudless.core.platforms import FEATURE, PLATFORM_MISSING, platform_of
+from cloudless.core.nodes.platforms import FEATURE, PLATFORM_MISSING, platform_of
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import BUILT_REGISTRY
-from cloudless.core.sources import Source, sources_for
 from cloudless.core.spec import WorkloadSpec, WorkloadType, all_containers
 
 SCHEMA: Final = 18

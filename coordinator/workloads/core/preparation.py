@@ -14,7 +14,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core.inventory import has_volumes
 from cloudless.coordinator.workloads.core.records import rollouts
-from cloudless.core.copied_files import CopiedFiles, copied_files
+from cloudless.core.containers.copied_files import CopiedFiles, copied_files
 from cloudless.core.model import Preparation, Replica, ReplicaPhase, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
 from cloudless.core.rules.image import is_pinnable, pull_policy, references_of

@@ -18,7 +18,7 @@ from cloudless.coordinator.workloads.core.generations import next_generation
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.records import rollouts, runs
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
-from cloudless.core.container_stops import by_workload
+from cloudless.core.containers.container_stops import by_workload
 from cloudless.core.model import RolloutPhase, RolloutProgress, StoppedContainer, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.sleep import DORMANT, SLEEP, SleepPhase

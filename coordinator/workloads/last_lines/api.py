@@ -14,7 +14,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workloads.last_lines.state import LAST_LINES, RecordLastLines
-from cloudless.core.last_lines import ITEMS_PER_CALL, TEXT_BYTES_MAX, LastLines, text_of
+from cloudless.core.containers.last_lines import ITEMS_PER_CALL, TEXT_BYTES_MAX, LastLines, text_of
 from cloudless.core.quick import replace
 from cloudless.core.spec import all_containers
 from cloudless.errors import InvalidArgument

@@ -11,7 +11,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.disk_table import DeleteRange, DiskTable, PutRow, columns_of
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.last_lines import LastLines
+from cloudless.core.containers.last_lines import LastLines
 from cloudless.core.quick import quick_frozen, replace
 
 SCHEMA: Final = 17

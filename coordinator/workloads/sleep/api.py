@@ -14,8 +14,8 @@ from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
-from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.services.channels import frames
+from cloudless.coordinator.rpc.services.workload.admission import role_in
 from cloudless.coordinator.workloads.sleep.groups import groups_of
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError

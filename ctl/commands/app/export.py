@@ -161,7 +161,7 @@ def _docker_project(
     workloads: Sequence[Workload],
     volumes: Sequence[str],
 ) -> DockerProject | None:
-    from cloudless.console import app_source
+    from cloudless.console.projects import app_source
     from cloudless.ctl.commands.app.docker_project import DockerProject
     from cloudless.manifest.foreign.compose.files.model import load_model
 

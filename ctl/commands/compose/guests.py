@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.core.container_stops import STOPPED_BY_USER
+from cloudless.core.containers.container_stops import STOPPED_BY_USER
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.project import Project, Service
 from cloudless.ctl.output.progress import Progress

@@ -12,7 +12,7 @@ import typer
 
 from cloudless.api.v1 import types_pb2
 from cloudless.client._workload_status import is_sleeping
-from cloudless.core.container_stops import STOPPED_BY_USER
+from cloudless.core.containers.container_stops import STOPPED_BY_USER
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage

@@ -17,7 +17,7 @@ def _configs(project: Project) -> list[Any]:
 
 def _unrecorded(project: Project, names: Sequence[str]) -> list[str]:
     """Those that are proxies, although an earlier release stored nothing for them."""
-    from cloudless.manifest.foreign.compose.proxies import program_of
+    from cloudless.manifest.foreign.compose.proxy_labels.proxies import program_of
 
     images = {name: str(project.model.services.get(name, {}).get("image", "")) for name in names if project.has_file}
     found = [name for name, image in images.items() if program_of(image)]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import spec_pb2
 from cloudless.client._workload_status import is_sleeping, is_stopped
-from cloudless.core.container_stops import STOPPED_BY_USER
+from cloudless.core.containers.container_stops import STOPPED_BY_USER
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.output.formats import field_word

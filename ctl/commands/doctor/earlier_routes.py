@@ -12,7 +12,7 @@ from typing import Any, Final
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
 from cloudless.api.v1.convert import from_proto
-from cloudless.console import app_source
+from cloudless.console.projects import app_source
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.ctl.app import App

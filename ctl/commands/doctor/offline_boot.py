@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from cloudless.core import offline_boot
+from cloudless.core.nodes import offline_boot
 from cloudless.ctl.resources.ingress.resource import some
 from cloudless.findings import OK, WARNING, Finding
 

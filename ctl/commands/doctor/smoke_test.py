@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, problem_pb2
+from cloudless.batch.core import batch_names
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.doctor import from_outside
 from cloudless.ctl.output.formats import field_word
@@ -25,7 +26,6 @@ from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.errors import CloudlessError
 from cloudless.findings import OK, PROBLEM, WARNING, Finding
 from cloudless.resources.ingress.model import INGRESS_LABEL
-from cloudless.workflow import batch_names
 
 NAMESPACE: Final = "cloudless-check"
 _START_MS: Final = 300_000  # a slow device first assembles the image

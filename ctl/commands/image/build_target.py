@@ -13,8 +13,8 @@ from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, hostgrant_pb2, volume_pb2
 from cloudless.api.v1.convert import from_proto
 from cloudless.core.model import Node
-from cloudless.core.node_labels import label_of, value_of
-from cloudless.core.platforms import platform_of
+from cloudless.core.nodes.node_labels import label_of, value_of
+from cloudless.core.nodes.platforms import platform_of
 from cloudless.core.spec import WorkloadSpec, WorkloadType
 from cloudless.core.syntax.label_matching import meets_all
 from cloudless.ctl.commands.image.transfer import ready_nodes

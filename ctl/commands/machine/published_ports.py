@@ -9,7 +9,7 @@ from typing import Final
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.api.v1 import exposure_pb2 as pb
-from cloudless.core.node_ports import NODE_PORTS_LABEL, opens_node_ports
+from cloudless.core.nodes.node_ports import NODE_PORTS_LABEL, opens_node_ports
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs
 from cloudless.ctl.commands.machine.layout import SYSTEM

@@ -11,8 +11,9 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.batch import batch, halting
+from cloudless.batch.core import batches
 from cloudless.batch.model import Existing, MapOptions, MapResult, MapSummary, Observer
-from cloudless.batch.printing import Printer
+from cloudless.batch.outputs.printing import Printer
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, positive, positive_duration_ms, usage, variables
@@ -23,7 +24,6 @@ from cloudless.ctl.commands.map.display import Display
 from cloudless.ctl.output import formats
 from cloudless.ctl.terminal import signals, terminal
 from cloudless.wording import listed
-from cloudless.workflow import batches
 
 
 def _flag(*names: str, help: str, metavar: str | None = None, **limits: Any) -> Any:

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from cloudless.batch.core import placeholders, value_lists
 from cloudless.ctl.arguments import usage
-from cloudless.workflow import placeholders, value_lists
 
 # Long names are without their dashes, which GNU parallel makes optional.
 _OPTIONS: Final = {

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from cloudless.batch import blocks, inputs, objects, sources
+from cloudless.batch.core import value_lists
+from cloudless.batch.items import blocks, inputs, objects, sources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive, read_input, usage
 from cloudless.ctl.commands.map.grammar import EXAMPLE, Line
-from cloudless.workflow import value_lists
 
 
 @dataclass(frozen=True, kw_only=True)

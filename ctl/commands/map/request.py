@@ -10,14 +10,16 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cloudless.batch import batch, definition, groups, inputs, own_files, paths, payload, slots, state
+from cloudless.batch import batch, definition, slots, state
+from cloudless.batch.core import placeholders
+from cloudless.batch.core.invocation import Invoker
+from cloudless.batch.files import own_files, paths, payload
+from cloudless.batch.items import groups, inputs
 from cloudless.batch.model import MapOptions
-from cloudless.batch.results import STATE
+from cloudless.batch.outputs.results import STATE
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.map import lacking, reading
 from cloudless.ctl.commands.map.grammar import Line
-from cloudless.workflow import placeholders
-from cloudless.workflow.invocation import Invoker
 
 _SAMPLE: Final = 20  # lines of stdin that are looked up as files
 

@@ -11,7 +11,8 @@ from typing import Final
 
 import msgspec
 
-from cloudless.airflow_runtime import PROJECT, SETTINGS, changes
+from cloudless.airflow_runtime import PROJECT, SETTINGS
+from cloudless.airflow_runtime.compat import changes
 from cloudless.airflow_runtime.environment import WRITTEN_FOR
 from cloudless.ctl.resources.dags import dbt, project, setup, stated_settings
 from cloudless.ctl.resources.dags.ignoring import is_hidden_from_airflow, walk

@@ -80,7 +80,8 @@ def stage(image: DagImage, target: Path) -> None:
     project, runtime = target / PROJECT[1:], target / RUNTIME
     for directory in (runtime, *(project / name for name in image.directories)):
         directory.mkdir(parents=True, exist_ok=True)
-    own = {runtime / each.name: each for each in Path(airflow_runtime.__file__).parent.glob("*.py")}
+    package = Path(airflow_runtime.__file__).parent
+    own = {runtime / path.relative_to(package): path for path in package.rglob("*.py")}
     for copy, path in (own | {project / name: path for name, path in image.code.items()}).items():
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, copy)

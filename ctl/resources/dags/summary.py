@@ -6,7 +6,8 @@ import os
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from cloudless.airflow_runtime import AIRFLOW_VERSION, PROJECT, SETTINGS, changes
+from cloudless.airflow_runtime import AIRFLOW_VERSION, PROJECT, SETTINGS
+from cloudless.airflow_runtime.compat import changes
 from cloudless.ctl.resources.dags import stated_settings
 from cloudless.ctl.resources.dags.earlier import ALL_FILES
 from cloudless.ctl.resources.dags.files import Bundle

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from cloudless.api import rpc
 from cloudless.api.v1 import batch_pb2, control_pb2
+from cloudless.batch.core.batch_names import DASK_PREFIX
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.ctl.app import App
 from cloudless.wording import counted
-from cloudless.workflow.batch_names import DASK_PREFIX
 
 
 def waits(app: App, node: str) -> Iterator[str]:

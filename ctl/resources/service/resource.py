@@ -53,7 +53,7 @@ def port(service: Any, port: Any, node_port: int) -> str:
 
 def _number(service: Any, port: Any) -> str:
     """A Compose service stores its image's port under a placeholder number. Only its endpoints have the real one."""
-    from cloudless.core.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
+    from cloudless.core.containers.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
 
     if (port.name, port.port) != (IMAGE_PORT, IMAGE_PORT_NUMBER):
         return str(port.port)

@@ -71,7 +71,7 @@ def _hook(hook: Any) -> str:
 
 def _device(device: Any) -> str:
     if device.count:
-        from cloudless.core.gpus import describe_request
+        from cloudless.core.nodes.gpus import describe_request
 
         return describe_request(device)
     return ":".join(filter(None, (device.cdi, device.host_path, device.container_path, device.permissions)))

@@ -11,7 +11,7 @@ from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.snapshots import controller
 from cloudless.coordinator.volumes.snapshots.commands import PutVolumeSnapshot, RecordVolumeTask
-from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for
+from cloudless.coordinator.volumes.snapshots.copies.transfer_api import TransferVolumeRequest, start_for
 from cloudless.core.model import DeviceInfo, Event, Feature, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.workloads.last_lines.state import RecordLastLines
-from cloudless.core.last_lines import LastLines
+from cloudless.core.containers.last_lines import LastLines
 
 
 def commands() -> Iterator[tuple[str, Command]]:

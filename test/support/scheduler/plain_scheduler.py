@@ -18,7 +18,7 @@ from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workloads.core.records import port_sharing, resources
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters, nominations, score
 from cloudless.coordinator.workloads.core.scheduler.affinity import Term, affinity_terms
-from cloudless.coordinator.workloads.core.scheduler.explain import obstacles
+from cloudless.coordinator.workloads.core.scheduler.explanations.explain import obstacles
 from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
 from cloudless.coordinator.workloads.core.scheduler.plan import CANDIDATES_SHOWN
 from cloudless.coordinator.workloads.core.scheduler.platforms import PLATFORM, platform_filters

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.core.leases import Lease
 from cloudless.core.batch import is_batch
-from cloudless.core.leases import LEASE_MS_MIN, lease_ms
+from cloudless.core.nodes.leases import LEASE_MS_MIN, lease_ms
 
 if TYPE_CHECKING:
     from cloudless.testing.sim.agents import SimAgent

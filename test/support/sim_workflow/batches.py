@@ -18,6 +18,7 @@ from cloudless.agent.steps.batches.feeder import Collected, Feeder, Task
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.api.v1 import convert
 from cloudless.batch import definition
+from cloudless.batch.core.artifacts import Span
 from cloudless.batch.model import MapOptions
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workflows.batches.api import Exchanges
@@ -32,7 +33,6 @@ from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.testing.sim_storage.world import Host
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 from cloudless.testing.sim_workflow.faults import Faults
-from cloudless.workflow.artifacts import Span
 
 WORKFLOW: Final = "map-a"
 _PAGE: Final = 400

@@ -17,13 +17,13 @@ from typing import Any, Final
 from cloudless.agent.steps.batches.feeder import Collected, Task
 from cloudless.agent.steps.batches.routes import Routes
 from cloudless.api.v1 import artifact_pb2 as pb
-from cloudless.batch.direct import Answer, Request
+from cloudless.batch.core import artifacts, batches
+from cloudless.batch.core.artifacts import PART_BYTES, Span
+from cloudless.batch.transfer.direct import Answer, Request
 from cloudless.coordinator.workflows.artifacts.board import Board
 from cloudless.errors import InvalidArgument, NotFound, Unavailable
 from cloudless.testing.sim_workflow.batches import Batch, BatchProfile, Device, Runner
 from cloudless.testing.sim_workflow.fabric import Fabric
-from cloudless.workflow import artifacts, batches
-from cloudless.workflow.artifacts import PART_BYTES, Span
 
 CLIENT: Final = "client"
 LAN_PART_S: Final = 0.02

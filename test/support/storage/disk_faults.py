@@ -9,9 +9,9 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from cloudless.agent.snapshots import checksums, damage
-from cloudless.agent.snapshots.checksums import Checksums
-from cloudless.agent.snapshots.scrub import Received, Scrub
+from cloudless.agent.snapshots.integrity import checksums, damage
+from cloudless.agent.snapshots.integrity.checksums import Checksums
+from cloudless.agent.snapshots.integrity.scrub import Received, Scrub
 from cloudless.agent.snapshots.sync import state
 from cloudless.agent.snapshots.tree import Tree
 from cloudless.backups.repository.progress import Progress

@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.dev import mounts
 from cloudless.host import linux

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric

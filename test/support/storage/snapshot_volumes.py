@@ -15,7 +15,7 @@ from typing import Any, Final
 from cloudless.agent.snapshots.capture import capture
 from cloudless.agent.snapshots.check import check
 from cloudless.agent.snapshots.restore import restore
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.repository import Reference, Repository

@@ -19,8 +19,8 @@ from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.link import Link
 from cloudless.agent.snapshots.sync.receiver import Receiver
 from cloudless.agent.snapshots.sync.rounds import _clones_of
-from cloudless.agent.volumes import filesystems
-from cloudless.agent.volumes.images import IMAGE
+from cloudless.agent.volumes.disk import filesystems
+from cloudless.agent.volumes.disk.images import IMAGE
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import SendTask

@@ -17,8 +17,8 @@ from cloudless.api.v1.control_pb2 import NodeView
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.api.v1.session_pb2 import GetSecretDataResponse
 from cloudless.api.v1.types_pb2 import NODE_STATE_READY, Node
-from cloudless.core import offline_boot
 from cloudless.core.model import Assignment
+from cloudless.core.nodes import offline_boot
 from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied, Unavailable
 from cloudless.problems.model import Facts

@@ -11,9 +11,9 @@ from pathlib import Path
 import grpc
 import pytest
 
-from cloudless.batch import paths
+from cloudless.batch.files import paths
+from cloudless.batch.files.payload import payload_of
 from cloudless.batch.model import MapOptions
-from cloudless.batch.payload import payload_of
 from cloudless.contexts import Context, Contexts, load
 from cloudless.errors import InvalidArgument
 

@@ -12,8 +12,9 @@ import time
 import pytest
 
 from cloudless.agent.steps import outputs
-from cloudless.airflow_runtime import layout, masked, xcoms
+from cloudless.airflow_runtime import layout
 from cloudless.airflow_runtime.project_files import ProjectFiles, Version
+from cloudless.airflow_runtime.task_api import masked, xcoms
 from cloudless.airflow_runtime.workspace import Workspace
 from cloudless.observe import redaction
 

@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.images.builtin_images import PROGRAMS, BuiltinImage
-from cloudless.agent.images.credentials import AskSecrets
-from cloudless.agent.images.manifest_cache import ManifestCache
 from cloudless.agent.images.missed_imports import MissedImports
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.pins import Pins
 from cloudless.agent.images.pull_policy import ImageManager
 from cloudless.agent.images.pulls import DISK_FULL, Pulls
 from cloudless.agent.images.reference import Reference
-from cloudless.agent.images.registry import Registry
+from cloudless.agent.images.registries.credentials import AskSecrets
+from cloudless.agent.images.registries.manifest_cache import ManifestCache
+from cloudless.agent.images.registries.registry import Registry
 from cloudless.agent.images.sources import Sources
 from cloudless.agent.images.trust import SignatureVerifier
 from cloudless.agent.runtime.containerd.client import Client

@@ -21,7 +21,7 @@ from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.images.pins import Origin
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
-from cloudless.agent.images.registry import MISMATCH, Document, mismatch
+from cloudless.agent.images.registries.registry import MISMATCH, Document, mismatch
 from cloudless.agent.images.selection import PLATFORM_MISSING, candidates, check_config
 from cloudless.agent.images.sources import Sources
 from cloudless.agent.runtime.containerd.client import Client

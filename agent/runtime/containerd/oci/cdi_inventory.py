@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.runtime.containerd.oci import cdi
-from cloudless.core.gpus import kind_of
 from cloudless.core.model import CdiDevice
+from cloudless.core.nodes.gpus import kind_of
 from cloudless.core.rules.host_access import CDI_NAME, DEVICES_MAX
 from cloudless.core.syntax.quantity import QuantityError, parse_bytes
 

@@ -12,9 +12,9 @@ from typing import Any, Final
 from cloudless.agent.runtime.containerd.oci import cdi
 from cloudless.agent.runtime.containerd.oci.cdi_inventory import inventory
 from cloudless.agent.runtime.host_access import HostAccess
-from cloudless.core.gpus import covers, kind_of
-from cloudless.core.host_access import is_counted
 from cloudless.core.model import CdiDevice
+from cloudless.core.nodes.gpus import covers, kind_of
+from cloudless.core.nodes.host_access import is_counted
 from cloudless.core.spec import Device
 from cloudless.errors import FailedPrecondition, InvalidArgument
 

@@ -11,7 +11,7 @@ from typing import Final
 from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.host_access import is_written
+from cloudless.core.nodes.host_access import is_written
 from cloudless.core.spec import Container, HostPathVolume
 from cloudless.errors import FailedPrecondition
 

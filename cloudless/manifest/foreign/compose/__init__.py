@@ -8,26 +8,15 @@ from dataclasses import dataclass, field, replace
 from graphlib import TopologicalSorter
 from typing import Final
 
-from cloudless.core.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
+from cloudless.core.containers.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
 from cloudless.core.syntax.labels import COMPOSE_RESTART_WITH, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.manifest.compose_files import is_compose
-from cloudless.manifest.foreign.compose import (
-    app_names,
-    fields,
-    private_files,
-    proxy_config,
-    sharing,
-    sleeping,
-    static_addresses,
-)
-from cloudless.manifest.foreign.compose.binds import note_local_paths
+from cloudless.manifest.foreign.compose import app_names, fields, sharing, sleeping, static_addresses
 from cloudless.manifest.foreign.compose.build import built
-from cloudless.manifest.foreign.compose.configs import granted
 from cloudless.manifest.foreign.compose.container import init_containers, labels_of, program
 from cloudless.manifest.foreign.compose.dependencies import Need, check_needs, cycle_in, dependencies
 from cloudless.manifest.foreign.compose.deploying import deployed
 from cloudless.manifest.foreign.compose.files.loading import load_project
-from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, mounts_of
 from cloudless.manifest.foreign.compose.networks import (
     Attachment,
     Member,
@@ -40,12 +29,18 @@ from cloudless.manifest.foreign.compose.networks import (
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value, short_names
-from cloudless.manifest.foreign.compose.proxies import Proxy, docker_networks
-from cloudless.manifest.foreign.compose.proxy_services import proxy_program, take_proxies
+from cloudless.manifest.foreign.compose.proxy_labels import proxy_config
+from cloudless.manifest.foreign.compose.proxy_labels.proxies import Proxy, docker_networks
+from cloudless.manifest.foreign.compose.proxy_labels.proxy_services import proxy_program, take_proxies
+from cloudless.manifest.foreign.compose.proxy_labels.routers import FROM_IMAGE, Labelled
+from cloudless.manifest.foreign.compose.proxy_labels.routes import routed
 from cloudless.manifest.foreign.compose.registries import add_pull_secrets
-from cloudless.manifest.foreign.compose.routers import FROM_IMAGE, Labelled
-from cloudless.manifest.foreign.compose.routes import routed
 from cloudless.manifest.foreign.compose.security import privileges
+from cloudless.manifest.foreign.compose.storage import private_files
+from cloudless.manifest.foreign.compose.storage.binds import note_local_paths
+from cloudless.manifest.foreign.compose.storage.configs import granted
+from cloudless.manifest.foreign.compose.storage.mounts import Mount, Mounter, mounts_of
+from cloudless.manifest.foreign.compose.storage.volumes import mounted
 from cloudless.manifest.foreign.compose.updates import declare_updates
 from cloudless.manifest.foreign.compose.values import (
     annotate,
@@ -59,7 +54,6 @@ from cloudless.manifest.foreign.compose.values import (
     strings,
     written,
 )
-from cloudless.manifest.foreign.compose.volumes import mounted
 from cloudless.manifest.foreign.kubernetes_values import items_below
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
 from cloudless.yamlfile.loader import Mapping, Node

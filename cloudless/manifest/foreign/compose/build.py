@@ -7,11 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from cloudless.manifest.foreign.compose import fields, unfetched
+from cloudless.manifest.foreign.compose import fields
 from cloudless.manifest.foreign.compose.container import ulimits
 from cloudless.manifest.foreign.compose.files.merging import hosts_as_list
 from cloudless.manifest.foreign.compose.origins import At, scope_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label
+from cloudless.manifest.foreign.compose.storage import unfetched
 from cloudless.manifest.foreign.compose.values import at_of, native, pairs, size, strings, switch
 from cloudless.manifest.foreign.reading import Reader, Writer
 from cloudless.manifest.local_work import ImageBuild

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from itertools import combinations
 from typing import Final
 
-from cloudless.core.image_port import IMAGE_PORT
+from cloudless.core.containers.image_port import IMAGE_PORT
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_upgrade import DOCKER_RESOLVER
 from cloudless.manifest.foreign.compose import fields

@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import Final
 
 from cloudless.manifest.foreign.compose.dependencies import Need
-from cloudless.manifest.foreign.compose.mounts import Mount
 from cloudless.manifest.foreign.compose.origins import At
-from cloudless.manifest.foreign.compose.uploads import RESTART_ON_CHANGE
+from cloudless.manifest.foreign.compose.storage.mounts import Mount
+from cloudless.manifest.foreign.compose.storage.uploads import RESTART_ON_CHANGE
 from cloudless.manifest.foreign.compose.values import append, as_list, at_of, put, set_entry, strings, written
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
 from cloudless.yamlfile.loader import Mapping as MappingNode

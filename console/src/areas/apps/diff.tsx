@@ -1,6 +1,6 @@
 import { maskLine, ShowValues, Tag, useValuesShown } from "@/ui";
 
-/** As cloudless/console/diffs.py makes it. */
+/** As cloudless/console/projects/diffs.py makes it. */
 export interface Difference {
   name: string;
   change: "added" | "removed" | "changed";

@@ -16,7 +16,7 @@ export function composeFileOf(files: Record<string, Content>): string | undefine
   return Object.keys(files).find((path) => COMPOSE_FILE.test(path));
 }
 
-// As in cloudless/console/pasted.py and manifests.py.
+// As in cloudless/console/projects/pasted.py and manifests.py.
 const FILE_BYTES_MAX = 1 << 20;
 const BYTES_MAX = 4_000_000;
 const FILES_MAX = 1000;

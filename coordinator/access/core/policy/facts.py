@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.access.core.policy.view import key_of, view_of
-from cloudless.core.host_access import is_written, policy_names
+from cloudless.core.nodes.host_access import is_written, policy_names
 from cloudless.core.rules.security import displaced_by
 from cloudless.core.spec import (
     Container,

@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 
 from cloudless.coordinator.access.core.policy.patterns import Patterns
 from cloudless.coordinator.core.state import State
-from cloudless.core.gpus import covers, kind_of, requests_of
-from cloudless.core.host_access import policy_names
 from cloudless.core.model import CdiDevice
+from cloudless.core.nodes.gpus import covers, kind_of, requests_of
+from cloudless.core.nodes.host_access import policy_names
 from cloudless.core.policy import Policy, PolicyEffect
 from cloudless.core.spec import WorkloadSpec
 

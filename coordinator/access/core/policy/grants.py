@@ -9,8 +9,8 @@ from typing import Final, TypeAlias
 from cloudless.coordinator.access.core.policy.evaluation import Decision
 from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.state import State
-from cloudless.core.gpus import allocate
 from cloudless.core.model import DeviceClass, Node, NodeGrant, NodeState
+from cloudless.core.nodes.gpus import allocate
 from cloudless.core.policy import PolicyFinding
 from cloudless.core.rules.security import DEDICATED_FEATURE
 from cloudless.core.spec import Metadata, WorkloadSpec

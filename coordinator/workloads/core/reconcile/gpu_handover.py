@@ -10,8 +10,8 @@ from cloudless.coordinator.workloads.core.reconcile.rollout import RolloutPositi
 from cloudless.coordinator.workloads.core.reconcile.scale_down import AvailableReplicas
 from cloudless.coordinator.workloads.core.reconcile.targets import Targets
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
-from cloudless.core.gpus import uses_devices
 from cloudless.core.model import Replica
+from cloudless.core.nodes.gpus import uses_devices
 from cloudless.core.replacing import replace
 from cloudless.core.spec import RolloutStrategy
 

@@ -45,8 +45,8 @@ from cloudless.coordinator.workloads.core.records import runs as of_runs
 from cloudless.coordinator.workloads.core.records.rollouts import revision_of
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.core.model import JobRun, Node, NodeState, Replica, ReplicaPhase, RunPhase
+from cloudless.core.nodes.platforms import PLATFORM_MISSING
 from cloudless.core.ordinals import is_indexed
-from cloudless.core.platforms import PLATFORM_MISSING
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConcurrencyPolicy, ReconnectRule, WorkloadType
 

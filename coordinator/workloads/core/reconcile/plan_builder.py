@@ -18,7 +18,7 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Replic
 from cloudless.coordinator.workloads.core.records import port_sharing, retries
 from cloudless.coordinator.workloads.core.records.priority import PREEMPTED, PRIORITY_GAP
 from cloudless.coordinator.workloads.core.records.start_order import DEPENDENCY
-from cloudless.coordinator.workloads.core.scheduler.explain import DecisionCompactor, compact
+from cloudless.coordinator.workloads.core.scheduler.explanations.explain import DecisionCompactor, compact
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import preemptions
 from cloudless.coordinator.workloads.core.scheduler.rebalance import better_place

@@ -22,7 +22,7 @@ from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_
 from cloudless.coordinator.workloads.core.scheduler.platforms import missing_platforms
 from cloudless.core.batch import runs_items_once
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRevision
-from cloudless.core.platforms import platform_of
+from cloudless.core.nodes.platforms import platform_of
 
 _ENDED = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED)
 

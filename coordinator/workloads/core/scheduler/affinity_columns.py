@@ -10,7 +10,7 @@ import numpy as np
 from cloudless.coordinator.workloads.core.scheduler import columns
 from cloudless.coordinator.workloads.core.scheduler.affinity import Term
 from cloudless.coordinator.workloads.core.scheduler.attributes import DOMAIN
-from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict
+from cloudless.coordinator.workloads.core.scheduler.explanations.rejections import Verdict
 from cloudless.coordinator.workloads.core.scheduler.table import Codes, Floats, Ints, NodeTable
 
 _NO_ROWS: Final[Ints] = np.empty(0, np.int64)

@@ -11,7 +11,7 @@ from typing import Final
 
 from cloudless.coordinator.core import topology
 from cloudless.core.model import Node, NodeUsage
-from cloudless.core.platforms import platform_of
+from cloudless.core.nodes.platforms import platform_of
 
 VALUE: Final = "value/"  # a key's value, as a node selector compares it: value/arch
 DOMAIN: Final = "domain/"  # the domain for a topology key: domain/zone

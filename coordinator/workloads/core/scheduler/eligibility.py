@@ -9,9 +9,9 @@ import numpy as np
 from cloudless.coordinator.access.core.policy.placement import allows_unsandboxed
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.scheduler import filters
+from cloudless.coordinator.workloads.core.scheduler.explanations.rejections import judge
 from cloudless.coordinator.workloads.core.scheduler.host_grants import grant_filters
 from cloudless.coordinator.workloads.core.scheduler.platforms import platform_filters
-from cloudless.coordinator.workloads.core.scheduler.rejections import judge
 from cloudless.coordinator.workloads.core.scheduler.table import nodes_of
 from cloudless.core.spec import Metadata, WorkloadSpec
 

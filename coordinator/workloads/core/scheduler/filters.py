@@ -11,14 +11,17 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless.batch.core import batch_names
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core import policies
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import node_affinity
 from cloudless.coordinator.workloads.core.scheduler.attributes import PRESSURE, VALUE
-from cloudless.core import gpus, unsandboxed
-from cloudless.core.host_access import host_access_refusal, uses_host
+from cloudless.core.containers import unsandboxed
+from cloudless.core.containers.sources import Source, sources_for
 from cloudless.core.model import CdiDevice, NodeState, RuntimeInfo, Taint, WorkloadRecord
+from cloudless.core.nodes import gpus
+from cloudless.core.nodes.host_access import host_access_refusal, uses_host
 from cloudless.core.references import secret_names
 from cloudless.core.rules.security import (
     CONTAINER_CLASSES,
@@ -28,7 +31,6 @@ from cloudless.core.rules.security import (
     reaches_out,
     runtime_class_feature,
 )
-from cloudless.core.sources import Source, sources_for
 from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec, all_containers, secrets_of
 from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.storage.storage_node import STORAGE_FEATURE
@@ -36,7 +38,6 @@ from cloudless.core.syntax import quantity
 from cloudless.git_follower import names as git_follower
 from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
 from cloudless.resources.service.networks import FEATURE as APP_NETWORKS_FEATURE
-from cloudless.workflow import batch_names
 from cloudless.workflow.engine.model import builtin
 
 _RUNTIMES_FOR: Final = {

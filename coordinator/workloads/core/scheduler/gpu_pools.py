@@ -9,11 +9,11 @@ import numpy as np
 from cloudless.coordinator.access.core.policy.gpu_access import device_filter
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.gpu_claims import GPUS, claims_on
+from cloudless.coordinator.workloads.core.scheduler.explanations.rejections import Verdict
 from cloudless.coordinator.workloads.core.scheduler.filters import LENT_GPUS
-from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict
 from cloudless.coordinator.workloads.core.scheduler.table import NodeTable
-from cloudless.core import gpus
 from cloudless.core.model import CdiDevice, GpuAllocation, WorkloadRecord
+from cloudless.core.nodes import gpus
 
 
 class GpuPools:

@@ -9,8 +9,8 @@ from cloudless.coordinator.access.core.policy.grants import grants_used
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.scheduler.attributes import DOMAIN
 from cloudless.coordinator.workloads.core.scheduler.filters import FacetCheck, Filter
-from cloudless.core.host_access import host_access_refusal
 from cloudless.core.model import Node, OwnerTerms
+from cloudless.core.nodes.host_access import host_access_refusal
 from cloudless.core.rules.security import DEDICATED_FEATURE, PRIVILEGED_FEATURE, reaches_out
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.resources.hostgrant.rights import Right, grant_of, needs_of

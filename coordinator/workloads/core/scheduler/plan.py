@@ -12,27 +12,25 @@ from cloudless.coordinator.access.core.policy.placement import allows_unsandboxe
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workloads.core.records import port_sharing, resources
-from cloudless.coordinator.workloads.core.scheduler import (
-    affinity_columns,
-    columns,
-    explain,
-    filters,
-    nominations,
-    score,
-)
+from cloudless.coordinator.workloads.core.scheduler import affinity_columns, columns, filters, nominations, score
 from cloudless.coordinator.workloads.core.scheduler.affinity import OwnReplicas, Term, affinity_terms
 from cloudless.coordinator.workloads.core.scheduler.affinity_columns import DomainCounts
+from cloudless.coordinator.workloads.core.scheduler.explanations import explain
+from cloudless.coordinator.workloads.core.scheduler.explanations.rejections import (
+    Verdict,
+    Verdicts,
+    judge,
+    judge_capacity,
+)
 from cloudless.coordinator.workloads.core.scheduler.gpu_pools import GpuPools
 from cloudless.coordinator.workloads.core.scheduler.host_grants import CONSENT, grant_filters
 from cloudless.coordinator.workloads.core.scheduler.platforms import PLATFORM, platform_filters
 from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences, wake_preferences
-from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict, Verdicts, judge, judge_capacity
 from cloudless.coordinator.workloads.core.scheduler.relations import relations_of
 from cloudless.coordinator.workloads.core.scheduler.retries import FailureHistory
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.table import COST, NETWORK, Bools, Floats, Ints, table_of
 from cloudless.coordinator.workloads.core.scheduler.volumes import volume_needs
-from cloudless.core.gpus import uses_devices
 from cloudless.core.model import (
     CandidateScore,
     FilterRejection,
@@ -42,6 +40,7 @@ from cloudless.core.model import (
     Taint,
     WorkloadRecord,
 )
+from cloudless.core.nodes.gpus import uses_devices
 from cloudless.core.spec import ResourceAmounts, TaintEffect
 
 CANDIDATES_SHOWN: Final = 5

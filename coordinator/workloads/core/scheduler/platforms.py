@@ -7,8 +7,8 @@ from typing import Final
 
 from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.coordinator.workloads.core.scheduler.filters import FacetCheck, Filter
+from cloudless.core.containers.sources import Source, sources_for
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.sources import Source, sources_for
 
 PLATFORM: Final = "platform"  # the name of the filter and of its facet
 

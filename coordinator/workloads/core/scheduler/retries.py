@@ -16,8 +16,8 @@ import numpy as np
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import retries, runs
 from cloudless.coordinator.workloads.core.scheduler import attributes, score
+from cloudless.coordinator.workloads.core.scheduler.explanations.rejections import Verdict
 from cloudless.coordinator.workloads.core.scheduler.preferences import Preference
-from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict
 from cloudless.coordinator.workloads.core.scheduler.table import NodeTable
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
 

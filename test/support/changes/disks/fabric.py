@@ -16,13 +16,14 @@ from pathlib import Path
 from typing import Any, Final
 from unittest import mock
 
-from cloudless.agent.snapshots import checksums, damage, file_cache, process, unchanged, worker
+from cloudless.agent.snapshots import file_cache, process, unchanged, worker
+from cloudless.agent.snapshots.integrity import checksums, damage
 from cloudless.agent.snapshots.sync import index, state
 from cloudless.agent.snapshots.sync import worker as sync_worker
 from cloudless.agent.snapshots.sync.journal import Journal
 from cloudless.agent.snapshots.sync.link import Link
 from cloudless.agent.snapshots.sync.receiver import Receiver
-from cloudless.agent.volumes import filesystems, images
+from cloudless.agent.volumes.disk import filesystems, images
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.repository import Reference, Repository

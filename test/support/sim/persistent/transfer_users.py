@@ -15,7 +15,7 @@ from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolu
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.volumes.schedules.state import DeleteSnapshotSchedule, PutSnapshotSchedule
 from cloudless.coordinator.volumes.snapshots import commands as c
-from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for
+from cloudless.coordinator.volumes.snapshots.copies.transfer_api import TransferVolumeRequest, start_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

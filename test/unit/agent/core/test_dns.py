@@ -8,8 +8,8 @@ from ipaddress import IPv4Network, IPv6Address
 
 import pytest
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import ServiceResolver
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.service_dns import ServiceResolver
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import own_configuration
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort

@@ -6,7 +6,7 @@ import dataclasses
 
 import pytest
 
-from cloudless.agent.core.proxy_routing import ServiceRouter
+from cloudless.agent.core.routing.proxy_routing import ServiceRouter
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort, SessionAffinity
 from cloudless.core.spec import Protocol
 from cloudless.errors import CloudlessError

@@ -7,9 +7,9 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.proxy_routing import ServiceRouter
-from cloudless.agent.core.service_dns import ServiceResolver
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.proxy_routing import ServiceRouter
+from cloudless.agent.core.routing.service_dns import ServiceResolver
 from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream

@@ -14,7 +14,7 @@ from cloudless.agent.runtime.proot.images import Images
 from cloudless.api.v1.session_pb2 import ImageInfo
 from cloudless.config import RegistriesConfig
 from cloudless.coordinator.fsm.apply.imports import RecordImport
-from cloudless.coordinator.rpc.services.imported_images import ArchiveSummary, imported_as
+from cloudless.coordinator.rpc.services.image.imported_images import ArchiveSummary, imported_as
 from cloudless.core.spec import Container, ImagePullPolicy
 from cloudless.errors import CloudlessError
 from cloudless.testing.fakes.fabric_model import Fabric

@@ -9,7 +9,7 @@ import pytest
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import parse
-from cloudless.agent.images.registry import MISMATCH, Document, Registry
+from cloudless.agent.images.registries.registry import MISMATCH, Document, Registry
 from cloudless.agent.images.sources import Sources
 from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.api.v1 import session_pb2 as pb

@@ -6,13 +6,14 @@ import os
 
 import pytest
 
-from cloudless.agent.images import challenge, reference
-from cloudless.agent.images.challenge import Challenge
-from cloudless.agent.images.credentials import FileCredentials, WorkloadCredentials
+from cloudless.agent.images import reference
 from cloudless.agent.images.documents import Platform
 from cloudless.agent.images.progress import Progress
+from cloudless.agent.images.registries import challenge
+from cloudless.agent.images.registries.challenge import Challenge
+from cloudless.agent.images.registries.credentials import FileCredentials, WorkloadCredentials
+from cloudless.agent.images.registries.settings import hosts_of
 from cloudless.agent.images.selection import candidates
-from cloudless.agent.images.settings import hosts_of
 from cloudless.agent.runtime.containerd.image_store.images import reference_candidates
 from cloudless.config import AgentConfig, RegistriesConfig, load
 from cloudless.core.rules.image import pull_policy

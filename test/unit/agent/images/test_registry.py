@@ -24,13 +24,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-from cloudless.agent.images import login, manifest_cache
-from cloudless.agent.images import registry as client
-from cloudless.agent.images.manifest_cache import ManifestCache
 from cloudless.agent.images.reference import PullSecrets, Reference
-from cloudless.agent.images.registry import Registry
-from cloudless.agent.images.settings import Host
-from cloudless.agent.images.transport import Transport
+from cloudless.agent.images.registries import login, manifest_cache
+from cloudless.agent.images.registries import registry as client
+from cloudless.agent.images.registries.manifest_cache import ManifestCache
+from cloudless.agent.images.registries.registry import Registry
+from cloudless.agent.images.registries.settings import Host
+from cloudless.agent.images.registries.transport import Transport
 from cloudless.config import RegistriesConfig
 from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, NotFound, Unavailable

@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives.asymmetric import dsa, ec, rsa
 
 from cloudless.agent.images.documents import BadDocument
 from cloudless.agent.images.reference import parse
-from cloudless.agent.images.registry import NOT_FOUND, Registry
-from cloudless.agent.images.settings import Host
+from cloudless.agent.images.registries.registry import NOT_FOUND, Registry
+from cloudless.agent.images.registries.settings import Host
 from cloudless.agent.images.simplesigning import (
     ANNOTATION,
     PAYLOAD,

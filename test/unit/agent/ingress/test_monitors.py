@@ -9,8 +9,8 @@ from functools import partial
 
 import pytest
 
-from cloudless.agent.ingress import sleep
-from cloudless.agent.network.conntrack import Connection
+from cloudless.agent.ingress.configuration import sleep
+from cloudless.agent.network.kernel.conntrack import Connection
 from cloudless.agent.network.quiet_ports import QUIET_PORTS
 from cloudless.agent.network.sleep.activity import Activity
 from cloudless.core.sleep import ServiceSleep, SleepPhase

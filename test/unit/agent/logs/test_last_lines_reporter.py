@@ -14,7 +14,7 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.state.status import StatusReports
 from cloudless.aio.clock import SystemClock
 from cloudless.aio.tasks import cancel_all
-from cloudless.core.last_lines import LINES_MAX, TEXT_BYTES_MAX, text_of
+from cloudless.core.containers.last_lines import LINES_MAX, TEXT_BYTES_MAX, text_of
 from cloudless.core.model import Assignment, ContainerStatus, ReplicaPhase, ReplicaStatus
 from cloudless.errors import Unavailable
 from cloudless.observe.redaction import SecretValues

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.access import devices, names, wireguard
-from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import ServiceResolver
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.service_dns import ServiceResolver
 from cloudless.agent.network.firewall import diagnosis
 from cloudless.agent.network.firewall.rule_evaluation import BaseChain, Ruleset
 from cloudless.api.v1.access_pb2 import AccessTable

@@ -11,8 +11,8 @@ from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.state import stored_copy
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.network.services.state import DeleteService, PutService
-from cloudless.coordinator.sessions import catalog_log
-from cloudless.coordinator.sessions import service_catalog as told
+from cloudless.coordinator.sessions.catalog import catalog_log
+from cloudless.coordinator.sessions.catalog import service_catalog as told
 from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import Service, ServiceBackend, ServicePort, ServiceSpec
 from cloudless.core.spec import Metadata

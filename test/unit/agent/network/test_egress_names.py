@@ -7,13 +7,13 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.egress_hosts import ADDRESSES_MAX, KEPT_S, NamedAddresses, host_matches
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.egress_hosts import ADDRESSES_MAX, KEPT_S, NamedAddresses, host_matches
 from cloudless.agent.network import isolation as isolations
 from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.egress import leaving
-from cloudless.agent.network.families import families
 from cloudless.agent.network.isolation import Isolation
+from cloudless.agent.network.kernel.families import families
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.spec import Egress, EgressRule
 

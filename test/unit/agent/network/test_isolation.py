@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.egress import leaving
-from cloudless.agent.network.families import families
 from cloudless.agent.network.isolation import RemoteFabric, elsewhere, frames, packets
-from cloudless.agent.network.tables import Table, script
+from cloudless.agent.network.kernel.families import families
+from cloudless.agent.network.kernel.tables import Table, script
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.service import CatalogueNode, CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Egress, EgressRule, Protocol

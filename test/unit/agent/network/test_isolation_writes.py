@@ -8,9 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from cloudless.agent.network import egress, isolation, nft
+from cloudless.agent.network import egress, isolation
 from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.isolation import Isolation, RemoteFabric
+from cloudless.agent.network.kernel import nft
 from cloudless.errors import Internal
 
 

@@ -9,10 +9,10 @@ from ipaddress import IPv4Address, IPv4Network
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.agent.core.backends import Backends, backends_of, entrances_on, without
-from cloudless.agent.core.locality import closest, distance_from
-from cloudless.agent.core.weighted_round_robin import TURNS_MAX, turns
-from cloudless.agent.network.conntrack import Flow
+from cloudless.agent.core.routing.backends import Backends, backends_of, entrances_on, without
+from cloudless.agent.core.routing.locality import closest, distance_from
+from cloudless.agent.core.routing.weighted_round_robin import TURNS_MAX, turns
+from cloudless.agent.network.kernel.conntrack import Flow
 from cloudless.agent.network.load_balancer import changes, ruleset, stale_flows
 from cloudless.core.service import CatalogueNode, CatalogueService, ServiceEndpoint, ServicePort, SessionAffinity
 from cloudless.core.spec import Protocol

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.agent.network import nft
+from cloudless.agent.network.kernel import nft
 from cloudless.aio.waiting import run_to_completion
 
 

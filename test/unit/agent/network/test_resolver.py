@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import ServiceResolver
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.service_dns import ServiceResolver
 from cloudless.agent.network.dns import resolver as resolver_module
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream, nameservers

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.agent.network.conntrack import Connection
+from cloudless.agent.network.kernel.conntrack import Connection
 from cloudless.agent.network.sleep import gate, queue
 from cloudless.agent.network.sleep.activity import Activity
 from cloudless.core.service import CatalogueService, ServiceEndpoint

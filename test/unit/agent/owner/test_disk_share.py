@@ -12,7 +12,7 @@ import pytest
 from cloudless.agent.owner import terms_file
 from cloudless.agent.session import fingerprint
 from cloudless.agent.session.fingerprint import DeviceWatch
-from cloudless.agent.volumes.filesystems import FEATURE
+from cloudless.agent.volumes.disk.filesystems import FEATURE
 from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.core.model import DeviceInfo, Feature, OwnerTerms

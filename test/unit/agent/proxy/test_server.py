@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.core.proxy_routing import ServiceRouter
+from cloudless.agent.core.routing.proxy_routing import ServiceRouter
 from cloudless.agent.proxy import server
 from cloudless.agent.proxy.dialer import Dialer
 from cloudless.agent.proxy.server import ServiceProxy

@@ -9,7 +9,7 @@ import pytest
 from cloudless.agent.runtime import environment, sources, variables
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import spec as s
-from cloudless.core.downward import NodeFacts, field_value, resource_value
+from cloudless.core.containers.downward import NodeFacts, field_value, resource_value
 from cloudless.core.model import ConfigMapData
 from cloudless.errors import FailedPrecondition, InvalidArgument
 

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.snapshots import check, checksums, repair, restore, scratch, scratch_space
+from cloudless.agent.snapshots import check, restore, scratch, scratch_space
 from cloudless.agent.snapshots.file_cache import CACHE_FILE
+from cloudless.agent.snapshots.integrity import checksums, repair
 from cloudless.backups.repository import repository
 from cloudless.backups.repository.repository import Repository
 from cloudless.errors import Corrupt, FailedPrecondition

@@ -17,13 +17,15 @@ from unittest import mock
 
 import pytest
 
-from cloudless.agent.snapshots import checksums, listing, moment, reflinks, repair, staging
+from cloudless.agent.snapshots import listing, moment, reflinks, staging
 from cloudless.agent.snapshots.freezer import Freezer
-from cloudless.agent.snapshots.inspection import Inspector
+from cloudless.agent.snapshots.integrity import checksums, repair
+from cloudless.agent.snapshots.integrity.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.sync import extents, pacing
 from cloudless.agent.snapshots.tree import Tree, punch_hole
-from cloudless.agent.volumes import filesystems, held_clones
+from cloudless.agent.volumes import held_clones
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.agent.volumes.write_load import WriteLoad
 from cloudless.errors import FailedPrecondition

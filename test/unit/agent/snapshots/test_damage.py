@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.snapshots import blocks, checksums, damage, file_cache, repair
-from cloudless.agent.snapshots.scrub import Scrub
+from cloudless.agent.snapshots import file_cache
+from cloudless.agent.snapshots.integrity import blocks, checksums, damage, repair
+from cloudless.agent.snapshots.integrity.scrub import Scrub
 from cloudless.agent.snapshots.sync import index
 from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_damage import COPY_DAMAGED, DAMAGE_CHANGED, INTACT

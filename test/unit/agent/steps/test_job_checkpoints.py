@@ -12,13 +12,13 @@ from cloudless.agent.steps import shared_files
 from cloudless.agent.steps.reporter import StepReporter
 from cloudless.api.v1 import artifact_pb2 as pb
 from cloudless.api.v1.convert import from_proto
+from cloudless.batch.core.artifacts import NO_ROOM, step_group
 from cloudless.coordinator.workflows.artifacts import api
 from cloudless.coordinator.workflows.jobs.results import StepResult, event_of
 from cloudless.core.model import Assignment, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import Container, StepAttempt, WorkloadSpec
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 from cloudless.testing.waiting import eventually
-from cloudless.workflow.artifacts import NO_ROOM, step_group
 
 SPEC = WorkloadSpec(containers=(Container(name="main"),), step=StepAttempt(1, 2, 2, "key"))
 OWN, OTHER = step_group(1, 2, "key"), step_group(1, 3, "other")

@@ -8,9 +8,9 @@ import pytest
 
 from cloudless.agent.steps.batches import directory, project, view
 from cloudless.api.v1 import batch_pb2 as pb
-from cloudless.batch import paths, trees
+from cloudless.batch.files import paths, trees
+from cloudless.batch.files.payload import payload_of
 from cloudless.batch.model import MapOptions
-from cloudless.batch.payload import payload_of
 from cloudless.testing.waiting import eventually
 from cloudless.testing.warm_node import Node
 

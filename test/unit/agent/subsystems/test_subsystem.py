@@ -13,7 +13,7 @@ from cloudless.agent.cli import doctor, owner
 from cloudless.agent.owner.watcher import STATE_FILE
 from cloudless.agent.subsystems.on_demand import DiskOnDemand
 from cloudless.agent.subsystems.subsystem import RECOVERED_S, Subsystem
-from cloudless.agent.volumes import loop
+from cloudless.agent.volumes.disk import loop
 from cloudless.config import AgentConfig, RuntimeConfig
 from cloudless.core.model import AssignedVolume
 from cloudless.errors import FailedPrecondition

@@ -12,9 +12,9 @@ import pytest
 from cloudless.agent.core import leases as lease_tracker
 from cloudless.agent.core.leases import LEASE_EXPIRED, Lease, TimePoint
 from cloudless.agent.supervisor.leases import boottime_ms
-from cloudless.core.leases import EARLIER_LEASE_MS as LEASE_MS
-from cloudless.core.leases import LEASE_MS_MAX, LEASE_MS_MIN, lease_ms, renewal_ms
 from cloudless.core.model import Assignment, ReplicaPhase
+from cloudless.core.nodes.leases import EARLIER_LEASE_MS as LEASE_MS
+from cloudless.core.nodes.leases import LEASE_MS_MAX, LEASE_MS_MIN, lease_ms, renewal_ms
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Disruption, RestartPolicyKind, WorkloadSpec
 from cloudless.testing.fakes.leased import LeasedNode, leased

@@ -10,7 +10,8 @@ from functools import partial
 import pytest
 
 from cloudless.agent.runtime.host_access import HostAccess
-from cloudless.agent.volumes import anchors, filesystems, other_disks, shares
+from cloudless.agent.volumes import anchors, shares
+from cloudless.agent.volumes.disk import filesystems, other_disks
 from cloudless.agent.volumes.external import ExternalVolumes
 from cloudless.agent.volumes.external_mount import Timing
 from cloudless.core.model import AssignedVolume, OwnerTerms

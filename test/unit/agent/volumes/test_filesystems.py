@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.disk import filesystems
 from cloudless.host import linux
 from cloudless.testing.missing import missing
 

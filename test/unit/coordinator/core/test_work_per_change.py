@@ -15,7 +15,7 @@ from cloudless.coordinator.workloads.core.assignments import nodes_to_notify
 from cloudless.coordinator.workloads.core.reconcile import plan_builder
 from cloudless.coordinator.workloads.core.reconcile.workload import reconcile
 from cloudless.coordinator.workloads.core.scheduler import Weights, columns, place, score
-from cloudless.coordinator.workloads.core.scheduler.explain import NODE_IDS_BRIEF
+from cloudless.coordinator.workloads.core.scheduler.explanations.explain import NODE_IDS_BRIEF
 from cloudless.coordinator.workloads.core.scheduler.table import Usages, table_of
 from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import Node, NodeReliability, NodeState, NodeUsage

@@ -11,10 +11,10 @@ from cloudless.coordinator.core.commands import ReportedReplica, ReportNetwork, 
 from cloudless.coordinator.network.core.address_owners import address_owners_of
 from cloudless.coordinator.network.policies.state import PutNetworkPolicy
 from cloudless.coordinator.network.services.state import DeleteService, PutService
-from cloudless.coordinator.sessions import catalog_log
-from cloudless.coordinator.sessions.catalog_view import CatalogueView
+from cloudless.coordinator.sessions.catalog import catalog_log
+from cloudless.coordinator.sessions.catalog.catalog_view import CatalogueView
+from cloudless.coordinator.sessions.catalog.service_catalog import Catalogue
 from cloudless.coordinator.sessions.overlay_map import MapView, NetworkMaps
-from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import ServicePort, ServiceSpec

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import artifact_pb2 as pb
+from cloudless.batch.core import artifacts
 from cloudless.coordinator.workflows.artifacts import sweeper
 from cloudless.coordinator.workflows.artifacts.copies import Copies
 from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles, scope_of
@@ -17,7 +18,6 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted, Unavailable
 from cloudless.testing.workflow.manifests import spec_of
 from cloudless.testing.workflow.random_workflows import compiled
-from cloudless.workflow import artifacts
 from cloudless.workflow.engine.model import graph
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "artifact-part-1.bin"

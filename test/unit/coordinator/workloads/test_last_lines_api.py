@@ -11,7 +11,7 @@ from cloudless.api.v1 import last_lines_pb2 as pb
 from cloudless.api.v1 import last_lines_pb2_grpc
 from cloudless.coordinator.workloads.last_lines import api
 from cloudless.coordinator.workloads.last_lines.state import LAST_LINES, RecordLastLines
-from cloudless.core.last_lines import LastLines
+from cloudless.core.containers.last_lines import LastLines
 from cloudless.core.model import Role
 from cloudless.testing.coordinator import failure_of, running_coordinator
 from cloudless.testing.waiting import eventually

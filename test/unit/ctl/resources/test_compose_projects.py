@@ -171,7 +171,7 @@ def test_the_user_is_told_that_a_service_keeps_the_defaults_of_an_earlier_releas
              containers: [{name: main, image: 'db:1', volumeMounts: [{name: volume-0, mountPath: /data}]}]}}"""
     text = b"services: {db: {image: 'db:1', volumes: [/data]}}"
     # The earlier release did not mark a Compose service to keep its image's volumes.
-    with mock.patch("cloudless.coordinator.rpc.services.workloads._gets_image_volumes", return_value=False):
+    with mock.patch("cloudless.coordinator.rpc.services.workload.workloads._gets_image_volumes", return_value=False):
         assert ctl("apply", "-f", "-", stdin=released).code == 0
     assert "defaults of an earlier release" in ctl("apply", "-f", "-", "--dry-run=server", stdin=text).err
     assert "earlier release" not in ctl("apply", "-f", "-", stdin=text.replace(b":1", b":2")).err

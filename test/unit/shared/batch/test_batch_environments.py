@@ -20,9 +20,12 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.api.v1 import artifact_pb2
-from cloudless.batch import definition, packages, targets
-from cloudless.batch.environments import Environments
+from cloudless.batch import definition
+from cloudless.batch.core import relocation
+from cloudless.batch.core.artifacts import Packer
 from cloudless.batch.model import MapOptions, MapResult
+from cloudless.batch.software import packages, targets
+from cloudless.batch.software.environments import Environments
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host import package_tools
@@ -31,8 +34,6 @@ from cloudless.host.python_packages import installation
 from cloudless.release import checkout
 from cloudless.testing.package_files import PLACEHOLDER, conda_package, source_distribution, wheel
 from cloudless.testing.waiting import until
-from cloudless.workflow import relocation
-from cloudless.workflow.artifacts import Packer
 
 OLD, NEW, TERMUX, PI = "3.11-x86_64-gnu", "3.13-aarch64-gnu", "3.12-aarch64-android", "3.11-armv7l-gnu"
 WHEELS, CHANNEL = Path("wheels"), Path("channel")

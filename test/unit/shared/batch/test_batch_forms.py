@@ -10,15 +10,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.batch import blocks, groups, halting, inputs
+from cloudless.batch import halting
+from cloudless.batch.core import value_lists
+from cloudless.batch.core.invocation import Invoker
+from cloudless.batch.items import blocks, groups, inputs
 from cloudless.batch.model import MapResult, MapSummary, Observer
-from cloudless.batch.printing import Printer
+from cloudless.batch.outputs.printing import Printer
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
 from cloudless.testing.gnu_parallel import parallel
 from cloudless.testing.soak import repetitions
-from cloudless.workflow import value_lists
-from cloudless.workflow.invocation import Invoker
 
 HOSTILE = ("$(touch x)", "`touch x`", "a'; touch x; '", 'a"; touch x; "', "a  b", "*", "{1}", "\\", "a\nb", "", "touch")
 EACH = "".join(f"[{value}]" for value in HOSTILE)

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.batch import packages
-from cloudless.batch.inputs import inputs_of, lines_of
+from cloudless.batch.items.inputs import inputs_of, lines_of
 from cloudless.batch.model import MapOptions
+from cloudless.batch.software import packages
 from cloudless.errors import InvalidArgument
 
 

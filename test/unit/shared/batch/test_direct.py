@@ -9,15 +9,15 @@ from unittest import mock
 
 import pytest
 
-from cloudless.batch import direct
-from cloudless.batch.contents import Catalogue, Content, Extent
-from cloudless.batch.direct import Answer, Request
-from cloudless.batch.inbox import Inbox
-from cloudless.batch.relay import PARTS_AHEAD, Relay
+from cloudless.batch.core.artifacts import PART_BYTES, Span
+from cloudless.batch.transfer import direct
+from cloudless.batch.transfer.contents import Catalogue, Content, Extent
+from cloudless.batch.transfer.direct import Answer, Request
+from cloudless.batch.transfer.inbox import Inbox
+from cloudless.batch.transfer.relay import PARTS_AHEAD, Relay
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.identity import pinned
 from cloudless.testing.waiting import until
-from cloudless.workflow.artifacts import PART_BYTES, Span
 
 
 @pytest.fixture
@@ -157,7 +157,7 @@ def test_a_wanted_file_is_sent_a_window_at_a_time_and_deflated(tmp_path):
 
 
 def test_a_full_coordinator_gets_room_from_what_was_sent_and_fails_only_without_any(tmp_path, monkeypatch):
-    monkeypatch.setattr("cloudless.batch.relay._READ_S", 0)
+    monkeypatch.setattr("cloudless.batch.transfer.relay._READ_S", 0)
     with relaying(coordinators := Coordinators(PARTS_AHEAD), tmp_path / "a", bytes(20 * PART_BYTES)) as (relay, span):
         for part in range(20):
             until(lambda part=part: (span.name, part) in coordinators.parts or relay.want(span, part))

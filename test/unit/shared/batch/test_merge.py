@@ -10,19 +10,19 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
-from cloudless.batch import trees
-from cloudless.batch.inputs import Input
-from cloudless.batch.merge import Merger
-from cloudless.batch.merge_journal import MergeJournal
+from cloudless.batch.core.batch_files import Notes, notes_of
+from cloudless.batch.core.invocation import Invoker
+from cloudless.batch.files import trees
+from cloudless.batch.files.own_files import Own
+from cloudless.batch.files.payload import payload_of
+from cloudless.batch.items.inputs import Input
 from cloudless.batch.model import MapOptions
-from cloudless.batch.own_files import Own
+from cloudless.batch.outputs.merge import Merger
+from cloudless.batch.outputs.merge_journal import MergeJournal
+from cloudless.batch.outputs.received import receive
 from cloudless.batch.pages import Planned
-from cloudless.batch.payload import payload_of
-from cloudless.batch.received import receive
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition
-from cloudless.workflow.batch_files import Notes, notes_of
-from cloudless.workflow.invocation import Invoker
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "map-merge-journal-1.jsonl"
 

@@ -5,14 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.batch import hints, own_files, paths, payload, trees
-from cloudless.batch.inputs import Input, inputs_of
+from cloudless.batch import hints
+from cloudless.batch.core.invocation import Invoker
+from cloudless.batch.files import own_files, paths, payload, trees
+from cloudless.batch.files.payload import payload_of
+from cloudless.batch.items.inputs import Input, inputs_of
+from cloudless.batch.items.planning import digest
 from cloudless.batch.model import MapOptions, MapResult
-from cloudless.batch.payload import payload_of
-from cloudless.batch.planning import digest
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
-from cloudless.workflow.invocation import Invoker
 
 
 @pytest.fixture

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cloudless.batch.core import placeholders
+from cloudless.batch.core.invocation import Invoker
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
 from cloudless.testing.missing import require_program
-from cloudless.workflow import placeholders
-from cloudless.workflow.invocation import Invoker
 
 PATHS = ["a.jpg", "d/a.b.c", "d.x/a", "/a.txt", "a", ".hidden", "d/.rc.old", "d/e/f g.tar.gz", "a.", "./a.b"]
 HOSTILE = [

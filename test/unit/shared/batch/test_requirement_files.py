@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.batch import packages, requirement_files
 from cloudless.batch.model import MapOptions
+from cloudless.batch.software import packages, requirement_files
 
 
 @pytest.fixture(autouse=True)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cloudless.console.diffs import differences
-from cloudless.console.pasted import Pasted, read
+from cloudless.console.projects.diffs import differences
+from cloudless.console.projects.pasted import Pasted, read
 
 SERVICE = "name: shop\nservices:\n  web:\n    image: web:1\n"
 

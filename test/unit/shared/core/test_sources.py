@@ -2,9 +2,9 @@
 
 import pytest
 
+from cloudless.core.containers.sources import Source, narrowed, sources_for, sources_of
 from cloudless.core.rules import defaults
 from cloudless.core.rules.validation import validate
-from cloudless.core.sources import Source, narrowed, sources_for, sources_of
 from cloudless.core.spec import Container, Metadata, SecurityContext, WorkloadSpec
 
 IMAGE, MODULE, PROCESS = {"image": "web:1"}, {"module": "hello:1"}, {"process": ("sleep", "1")}

@@ -10,8 +10,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from cloudless.batch.packages import Requirements
-from cloudless.batch.targets import Target
+from cloudless.batch.software.packages import Requirements
+from cloudless.batch.software.targets import Target
 from cloudless.dask import requirements
 from cloudless.host.python_packages.interpreter import Interpreter
 

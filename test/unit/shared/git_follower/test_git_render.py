@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import app_follower_pb2 as pb
-from cloudless.console import app_source
+from cloudless.console.projects import app_source
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower.render import render
 from cloudless.manifest import Parsed, Source, parse

@@ -32,7 +32,7 @@ from cloudless.manifest.foreign import compose
 from cloudless.manifest.foreign.compose import deploying
 from cloudless.manifest.foreign.compose import networks as compose_networks
 from cloudless.manifest.foreign.compose import ports as compose_ports
-from cloudless.manifest.foreign.compose import volumes as compose_volumes
+from cloudless.manifest.foreign.compose.storage import volumes as compose_volumes
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer
 from cloudless.yamlfile.loader import load
 

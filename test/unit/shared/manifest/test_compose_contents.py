@@ -15,7 +15,7 @@ import pytest
 from cloudless.core.syntax.labels import COMPOSE_CONTENT
 from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest import Parsed, Source, parse
-from cloudless.manifest.foreign.compose.contents import SETTINGS_FILES_MAX
+from cloudless.manifest.foreign.compose.storage.contents import SETTINGS_FILES_MAX
 from cloudless.manifest.workstation import Workstation
 from cloudless.resources.volume.manifest import VolumeManifest
 

@@ -11,7 +11,7 @@ import pytest
 from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest import Source, parse
 from cloudless.manifest.foreign.compose import fields as compose_fields
-from cloudless.manifest.foreign.compose import uploads as compose_uploads
+from cloudless.manifest.foreign.compose.storage import uploads as compose_uploads
 from cloudless.manifest.foreign.field_table import Treatment, reachable
 from cloudless.manifest.workstation import Workstation
 from cloudless.testing.compose_reference import differences, reference_config, require_compose, uploaded_files

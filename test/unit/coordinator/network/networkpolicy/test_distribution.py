@@ -12,7 +12,7 @@ from cloudless.agent.state.journal import frame
 from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
 from cloudless.coordinator.network.core.policies import admits_process, is_restricted, members_touched, selected_by
 from cloudless.coordinator.network.policies.state import DeleteNetworkPolicy, PutNetworkPolicy
-from cloudless.coordinator.sessions.service_catalog import Catalogue
+from cloudless.coordinator.sessions.catalog.service_catalog import Catalogue
 from cloudless.core.spec import LabelSelector, Metadata, SecurityContext
 from cloudless.manifest import Source, parse
 from cloudless.resources.networkpolicy.model import (

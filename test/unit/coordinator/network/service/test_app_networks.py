@@ -7,8 +7,8 @@ from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
-from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Client, ServiceResolver
+from cloudless.agent.core.routing import dns
+from cloudless.agent.core.routing.service_dns import Client, ServiceResolver
 from cloudless.agent.network.attached import AttachedReplica
 from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.network.isolation import Isolation, RemoteFabric, packets
@@ -18,7 +18,7 @@ from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
 from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.network.core.policies import members_touched
 from cloudless.coordinator.network.services.state import DeleteService, PutService
-from cloudless.coordinator.sessions.service_catalog import Catalogue
+from cloudless.coordinator.sessions.catalog.service_catalog import Catalogue
 from cloudless.core.model import Feature
 from cloudless.core.service import Service, ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadType

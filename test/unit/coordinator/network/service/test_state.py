@@ -22,7 +22,7 @@ from cloudless.coordinator.network.core.address_owners import address_owners_of,
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, entry_of, services_touched
 from cloudless.coordinator.network.core.policies import ReferencedNames, members_of
 from cloudless.coordinator.network.services.state import DeleteService, PutService
-from cloudless.core.image_port import IMAGE_PORT, choose_port
+from cloudless.core.containers.image_port import IMAGE_PORT, choose_port
 from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import Service, ServiceBackend, ServiceEndpoint, ServicePort, ServiceSpec

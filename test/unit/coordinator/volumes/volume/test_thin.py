@@ -5,9 +5,9 @@ import pytest
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.volumes.core import inventory
 from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
-from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

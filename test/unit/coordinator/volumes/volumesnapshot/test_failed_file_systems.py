@@ -5,7 +5,7 @@ import pytest
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.core.transfers import shown
-from cloudless.coordinator.volumes.snapshots.plan_standbys import REMOUNT_MS
+from cloudless.coordinator.volumes.snapshots.copies.plan_standbys import REMOUNT_MS
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition

@@ -8,9 +8,9 @@ from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
-from cloudless.coordinator.volumes.snapshots import starts
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
-from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for, warnings_for
+from cloudless.coordinator.volumes.snapshots.copies import starts
+from cloudless.coordinator.volumes.snapshots.copies.transfer_api import TransferVolumeRequest, start_for, warnings_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import SnapshotCheck, VolumeTaskState, VolumeTaskStatus

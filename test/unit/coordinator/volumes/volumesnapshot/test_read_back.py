@@ -25,7 +25,7 @@ from cloudless.coordinator.volumes.core.snapshots import is_restorable
 from cloudless.coordinator.volumes.snapshots import losses
 from cloudless.coordinator.volumes.snapshots.api import VolumeSnapshots
 from cloudless.coordinator.volumes.snapshots.commands import ScheduleVolumeSnapshot
-from cloudless.coordinator.volumes.snapshots.starts import failover_source
+from cloudless.coordinator.volumes.snapshots.copies.starts import failover_source
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import Corrupt, FailedPrecondition, Unavailable

@@ -10,8 +10,9 @@ from cloudless.coordinator.metrics.volume_snapshots import samples
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks, bucket_grants
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
-from cloudless.coordinator.volumes.snapshots import captures, starts
+from cloudless.coordinator.volumes.snapshots import captures
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot, RecordVolumeTask
+from cloudless.coordinator.volumes.snapshots.copies import starts
 from cloudless.coordinator.volumes.snapshots.task_api import report_entry
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace

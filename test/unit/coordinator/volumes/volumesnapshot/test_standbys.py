@@ -8,8 +8,8 @@ from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
-from cloudless.coordinator.volumes.snapshots.plan_standbys import REPLACE_MS
-from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for, warnings_for
+from cloudless.coordinator.volumes.snapshots.copies.plan_standbys import REPLACE_MS
+from cloudless.coordinator.volumes.snapshots.copies.transfer_api import TransferVolumeRequest, start_for, warnings_for
 from cloudless.coordinator.workloads.core.assignments import nodes_to_notify
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace

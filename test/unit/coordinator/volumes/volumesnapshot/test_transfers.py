@@ -12,7 +12,7 @@ from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, RecordVolumeTask, TransferStep
-from cloudless.coordinator.volumes.snapshots.transfer_api import Transfers, TransferVolumeRequest, start_for
+from cloudless.coordinator.volumes.snapshots.copies.transfer_api import Transfers, TransferVolumeRequest, start_for
 from cloudless.coordinator.workloads.budgets.state import DeleteDisruptionBudget, PutDisruptionBudget
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import NodeState

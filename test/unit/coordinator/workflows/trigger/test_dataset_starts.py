@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from cloudless.coordinator.workflows.triggers import loop, schedules
-from cloudless.coordinator.workflows.triggers.lineage import Lineage
+from cloudless.coordinator.workflows.triggers.data.lineage import Lineage
 from cloudless.testing.workflow.manifests import from_yaml
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE

@@ -9,7 +9,7 @@ from prometheus_client import REGISTRY
 
 from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.triggers import loop, pipelines
-from cloudless.coordinator.workflows.triggers.lineage import Lineage
+from cloudless.coordinator.workflows.triggers.data.lineage import Lineage
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, cel, dag, task
 from cloudless.workflow.engine.model.graph import Check, Schedule

@@ -7,7 +7,8 @@ import json
 
 import pytest
 
-from cloudless.coordinator.workflows.triggers import partitions, schedules
+from cloudless.coordinator.workflows.triggers import schedules
+from cloudless.coordinator.workflows.triggers.data import partitions
 from cloudless.testing.workflow.manifests import from_yaml, problems
 from cloudless.testing.workflow.triggers import triggered
 from cloudless.testing.workflow.workflows import NAMESPACE

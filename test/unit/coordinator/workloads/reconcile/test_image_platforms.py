@@ -8,9 +8,9 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.workloads.core import image_platforms
 from cloudless.coordinator.workloads.core.start_obstacles import pulling_nodes, pulls_ahead_with
-from cloudless.core import platforms
 from cloudless.core import spec as s
 from cloudless.core.model import ContainerStatus, Feature, Replica, ReplicaPhase, ReplicaStatus, RunPhase
+from cloudless.core.nodes import platforms
 from cloudless.core.replacing import replace
 from cloudless.core.rules.defaults import spec_of
 from cloudless.testing.fakes.fabric_model import NAMESPACE, service

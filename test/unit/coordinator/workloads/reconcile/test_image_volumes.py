@@ -10,7 +10,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.api.v1.convert import fill
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.coordinator.rpc.services.workloads import puts_of
+from cloudless.coordinator.rpc.services.workload.workloads import puts_of
 from cloudless.core.model import ContainerStatus, Replica, ReplicaPhase, ReplicaStatus, RolloutAction
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.core.scheduler import Weights, place
-from cloudless.coordinator.workloads.core.scheduler.explain import NODE_IDS_STORED, compact
+from cloudless.coordinator.workloads.core.scheduler.explanations.explain import NODE_IDS_STORED, compact
 from cloudless.coordinator.workloads.core.scheduler.filters import tolerates
 from cloudless.core.model import (
     Coordinator,

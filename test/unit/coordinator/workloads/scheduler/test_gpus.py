@@ -8,9 +8,9 @@ from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.records import recordable
 from cloudless.coordinator.workloads.core.scheduler import Weights
-from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
-from cloudless.core.gpus import allocate
+from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
 from cloudless.core.model import NodeState, OwnerTerms
+from cloudless.core.nodes.gpus import allocate
 from cloudless.core.policy import HostAccessCondition, PolicyEffect, PolicyRule, PolicySpec
 from cloudless.core.rules import defaults
 from cloudless.core.rules.validation import validate_spec

@@ -10,7 +10,7 @@ from cloudless.coordinator.core.health.records import recordable
 from cloudless.coordinator.network.policies.state import PutNetworkPolicy
 from cloudless.coordinator.workloads.core.records.resources import fragment_of, host_ports_of
 from cloudless.coordinator.workloads.core.scheduler import Weights
-from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
+from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
 from cloudless.core.model import Coordinator, Feature, OwnerTerms
 from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import (

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.core.scheduler import Weights
-from cloudless.coordinator.workloads.core.scheduler.suggestions import Suggestion, would_fit_if
+from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import Suggestion, would_fit_if
 from cloudless.core.model import NodeState, NodeUsage, OwnerTerms, Taint, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import (
     Affinity,

@@ -7,9 +7,9 @@ import pytest
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.volumes.persistent.state import TABLE
 from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
-from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import DeviceClass, Feature, OwnerTerms, VolumeAttachment, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import Metadata, PersistentVolumeSource, Placement, Volume, VolumeTemplate
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus

@@ -1,0 +1,153 @@
+"""Resolves a name and port that a replica requests from the node's proxy to service endpoints.
+
+A replica may reach the services of its own namespace and those that allow its namespace. Endpoints, weights and
+locality are the same as in the kernel's tables.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from cloudless.agent.core.routing.backends import targets_of
+from cloudless.agent.core.routing.locality import Distance
+from cloudless.agent.core.routing.service_names import Directory, NameMatch, zone_of
+from cloudless.core.service import EVERYBODY, CatalogueService, ServiceEndpoint, SessionAffinity
+from cloudless.core.spec import Protocol
+from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+from cloudless.resources.networkpolicy.matching import denied_by_policy
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """An endpoint: a serving replica, or an address outside the fabric, which has no ids."""
+
+    address: str
+    port: int
+    replica_id: str = ""
+    node_id: str = ""
+    relayed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Targets:
+    """A service's endpoints in round-robin order, as in `Backends.targets`; never empty. `sticky`: each client always
+    starts with the same endpoint."""
+
+    service: tuple[str, str]
+    turns: tuple[Target, ...]
+    sticky: bool = False
+
+    def beginning_with(self, turn: int) -> tuple[Target, ...]:
+        """Every endpoint once: this turn's endpoint, then the fallbacks."""
+        start = turn % len(self.turns)
+        return tuple(dict.fromkeys(self.turns[start:] + self.turns[:start]))
+
+    def for_client(self, client: str) -> tuple[Target, ...]:
+        return self.beginning_with(zlib.crc32(client.encode()))
+
+
+@dataclass(eq=False)
+class ServiceRouter:
+    """Resolves names against `services`, which is keyed by namespace and name and read at each lookup. `admits` returns
+    whether network policies leave a TCP port of an endpoint open to processes."""
+
+    services: Mapping[tuple[str, str], CatalogueService]
+    distance: Distance
+    admits: Callable[[ServiceEndpoint, int], bool] = lambda *_: True
+    relayed: Mapping[tuple[str, str], Sequence[ServiceEndpoint]] = field(default_factory=dict)  # by service
+
+    def find(self, namespace: str, host: str, port: int) -> Targets | None:
+        """The endpoints of `host` for a replica of `namespace`; None if the name is outside the fabric. Raises NotFound
+        (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`, `NetworkPolicyDenied`) and
+        FailedPrecondition (`NobodyReady`)."""
+        found, _ = self._named(namespace, host.lower().rstrip("."))
+        if found is None:
+            return None
+        services = [self._with_relayed(each) for each in found.services]
+        service = next((each for each in services if each.endpoints), services[0])
+        own = service.namespace == namespace
+        if not own and EVERYBODY not in service.allow_from and namespace not in service.allow_from:
+            raise PermissionDenied(
+                f"service {service.namespace}/{service.name} does not allow access from namespace {namespace}",
+                reason="NamespaceKeptOut",
+                remedy=f"add `allowFrom: [{namespace}]` to the service",
+            )
+        if service.virtual_ip and not found.replicas:
+            targets = self._balanced(service, port, own=own)
+        else:
+            # Direct access to replicas: any port within the client's namespace, else only the service's ports.
+            targets = tuple(
+                (each.address, port) for each in found.replicas or service.endpoints if own or service.shows(each, port)
+            )
+        if not targets:
+            raise FailedPrecondition(
+                f"port {port} of {service.namespace}/{service.name} has no ready endpoints",
+                reason="NobodyReady",
+                remedy=f"cloudlessctl -n {service.namespace} describe service {service.name}",
+            )
+        by_address = {each.address: each for each in service.endpoints}
+        ends = ((by_address[address], target) for address, target in targets)
+        turns = tuple(
+            Target(e.address, target, e.replica_id, e.node_id, e.relayed)
+            for e, target in ends
+            if self.admits(e, target)
+        )
+        if not turns:
+            raise denied_by_policy(service.namespace, f"service {service.namespace}/{service.name}", port)
+        return Targets(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
+
+    def _with_relayed(self, service: CatalogueService) -> CatalogueService:
+        """Targets are told apart by their addresses, so a relayed endpoint's id stands for one."""
+        more = tuple(replace(each, address=each.replica_id) for each in self.relayed.get(service.key, ()))
+        return replace(service, endpoints=(*service.endpoints, *more)) if more else service
+
+    def sleeping(self, namespace: str, host: str) -> tuple[str, str] | None:
+        """The key of the service at `host`, if its connections must wait and `namespace` may use it."""
+        found, _ = self._named(namespace, host.lower().rstrip("."))
+        for each in found.services if found else ():
+            if each.holds_connections and {EVERYBODY, namespace} & {each.namespace, *each.allow_from}:
+                return each.key
+        return None
+
+    def outside(self, namespace: str, host: str) -> str:
+        """The name to look up for a host that `find` does not know: the host itself, or its external name."""
+        plain = host.lower().rstrip(".")
+        name = self._named(namespace, plain)[1]
+        return host if name == plain else name
+
+    def _balanced(self, service: CatalogueService, port: int, *, own: bool) -> tuple[tuple[str, int], ...]:
+        for at, each in enumerate(service.ports):
+            if each.port == port and not each.node_only and (each.protocol or Protocol.TCP) is Protocol.TCP:
+                return targets_of(service, at, self.distance)
+        if service.all_ports and own:
+            return tuple((address, port) for address, _ in targets_of(service, None, self.distance))
+        known = ", ".join(str(p.port) for p in service.ports if (p.protocol or Protocol.TCP) is Protocol.TCP)
+        raise NotFound(
+            f"service {service.namespace}/{service.name} has no TCP port {port}",
+            reason="PortMissing",
+            remedy=f"it has {known}" if known else "",
+        )
+
+    def _named(self, namespace: str, host: str) -> tuple[NameMatch | None, str]:
+        """Resolves a name or virtual IP, following external names. Returns the match (None for a host outside the
+        fabric) and the final name."""
+        labels, directory = tuple(host.split(".")), Directory(self.services)
+        found = directory.find(labels, namespace)
+        if found is None and len(labels) == 2:
+            found = directory.qualified(labels, namespace)
+        if found is None and (owner := next((s for s in self.services.values() if s.virtual_ip == host), None)):
+            found = NameMatch((owner,))
+        if found is not None:
+            try:
+                chain, found = directory.follow(found)
+            except ValueError as error:
+                raise NotFound(f"cannot resolve {host}: {error}", reason="ServiceMissing") from None
+            labels = chain[-1] if chain else labels
+        if (zone := zone_of(labels)) and (found is None or found.port is not None):
+            home = (namespace, *labels[: -len(zone)])[-1]
+            raise NotFound(
+                f"no service matches {host}", reason="ServiceMissing", remedy=f"cloudlessctl -n {home} get services"
+            )
+        return found, ".".join(labels)

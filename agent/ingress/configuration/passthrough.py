@@ -1,0 +1,31 @@
+"""TLS passthrough by name. Pure.
+
+While a node has such a route, a TCP frontend holds its HTTPS port, and hands all other names to the HTTPS frontend.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from cloudless.agent.ingress.configuration.selection import Selection, site_rules
+from cloudless.agent.ingress.routes import Route
+
+BACKEND: Final = ("mode tcp", "retry-on conn-failure")
+SOCKET: Final = "tls.sock"
+
+
+def sites_map(routes: Iterable[Route], selection: Selection) -> str:
+    return "".join(f"{selection.sites[route.host]} {route.backend}\n" for route in routes if route.passthrough)
+
+
+def frontend(connections_max: int) -> Iterator[str]:
+    yield "mode tcp"
+    yield f"maxconn {connections_max // 2}"  # each may need a second connection, to the HTTPS frontend
+    yield "tcp-request inspect-delay 30s"
+    yield "tcp-request content reject unless { req.ssl_hello_type 1 }"
+    yield "tcp-request content set-var(txn.client) src,lower"
+    yield "tcp-request content set-var(txn.host) req.ssl_sni,lower"
+    yield from site_rules("tcp-request content")
+    yield "use_backend %[var(txn.site),map_str(passthrough.map)]"
+    yield "default_backend terminate"

@@ -1,0 +1,1 @@
+"""Talks to the kernel's network stack: rtnetlink, connection tracking and nftables."""

@@ -1,0 +1,1 @@
+"""Finds damage in the copies of a volume by their checksums, and repairs it."""

@@ -1,0 +1,1 @@
+"""Lets sensors, deferred tasks and questions to users wait without a container."""

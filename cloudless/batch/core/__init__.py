@@ -1,0 +1,1 @@
+"""Defines what clients, coordinators and agents agree on about batches, without I/O."""

@@ -1,0 +1,75 @@
+"""What clients and agents agree on about the files of a batch's items. Pure.
+
+An item works in a view: a private tree that mirrors the part of the user's file system which went along. The archives
+that fill it name each entry by its absolute path. A result names each entry relative to the working directory.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import posixpath
+import re
+from typing import Final
+
+import msgspec
+
+from cloudless.archive import tarstream
+from cloudless.batch.core.batches import FILES
+
+# It begins an absolute path of the user's machine, for which a node puts the root of the view. It is a valid path too.
+VIEW_ROOT: Final = "/././"
+# A stand-in has the name, size and date of a file that did not go along. This attribute of its entry has the size.
+STAND_IN: Final = b"user.cloudless.stand-in"
+# The entry of a file whose content is supplied apart from the archive has its span in this attribute.
+CONTENT: Final = b"user.cloudless.content"
+NOTES: Final = "notes"  # the entry of a result with its `Notes`
+NOTES_BYTES_MAX: Final = 32 * 2**20
+FAILURE_TAIL_BYTES: Final = 64 * 2**10  # of each output of a failed item
+FILE_NOT_SENT: Final = "FileNotSent"
+_ABOVE: Final = re.compile(r"up([1-9][0-9]?)")
+
+
+class Notes(msgspec.Struct, omit_defaults=True):
+    """What an item has done besides writing files."""
+
+    deleted: list[str] = []
+    dated: dict[str, int] = {}  # files of which only the time has changed, with that time in nanoseconds
+    strays: list[str] = []  # paths of the container that changed while it ran, and that nothing collects
+    with_view_paths: list[str] = []  # returned files that contain the path at which it ran
+    incomplete: list[str] = []  # files with an attribute or a hard link, which does not come back
+
+    def encode(self) -> bytes:
+        """The standard library's encoder is used because a file's name need not be Unicode."""
+        return json.dumps({name: getattr(self, name) for name in self.__struct_fields__}).encode()
+
+
+def notes_of(data: bytes) -> Notes:
+    """Ignores the fields of a newer node. Raises BadArchive."""
+    with contextlib.suppress(ValueError, TypeError, AttributeError, RecursionError):
+        fields = {name: value for name, value in json.loads(data).items() if name in Notes.__struct_fields__}
+        notes = Notes(**fields)
+        is_shaped = all(isinstance(value, type(getattr(Notes(), name))) for name, value in fields.items())
+        has_paths = all(isinstance(each, str) and "\0" not in each for value in fields.values() for each in value)
+        has_times = all(isinstance(each, int) and abs(each) < 2**63 for each in notes.dated.values())
+        if is_shaped and has_paths and has_times:
+            return notes
+    raise tarstream.BadArchive("the notes of the result are not valid")
+
+
+def entry_name(path: str, directory: str) -> str:
+    """Returns the name in a result for a path of the view. No name in an archive may contain `..`, so the first
+    component counts the steps up from the working directory."""
+    parts = posixpath.relpath(f"/{path}", f"/{directory}").split("/")
+    steps = parts.count("..")
+    return "/".join((f"up{steps}" if steps else FILES, *parts[steps:]))
+
+
+def relative_parts(name: str) -> tuple[str, ...]:
+    """Returns the path that `entry_name` has encoded, which may begin with `..`. Raises BadArchive."""
+    top, *inner = tarstream.parts(name) or ("",)
+    if top == FILES:
+        return tuple(inner)
+    if (above := _ABOVE.fullmatch(top)) is None:
+        raise tarstream.BadArchive(f"a result has no entry {name[:200]!r}")
+    return (*[".."] * int(above[1]), *inner)

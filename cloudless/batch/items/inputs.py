@@ -1,0 +1,182 @@
+"""The inputs of a batch, and the names under which their results are stored."""
+
+from __future__ import annotations
+
+import codecs
+import hashlib
+import json
+import os
+import re
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final, NamedTuple, TypeAlias
+
+from cloudless.batch.core import batches
+from cloudless.errors import InvalidArgument
+
+ITEMS_MAX: Final = 1_000_000
+LIST_BYTES_MAX: Final = 256 * 2**20
+VALUES_MAX: Final = 10_000  # of one item, like VALUES_BYTES_MAX
+VALUES_BYTES_MAX: Final = 64 * 2**10
+_NAME_BYTES_MAX: Final = 200
+_SHOWN_CHARS_MAX: Final = 200
+# What some file system refuses or drops, and what would hide a directory or look like a flag.
+_UNSAFE: Final = re.compile(r'[\x00-\x1f\x7f/\\:*?"<>|%~]|^[.-]|[. ]\Z')
+_BOMS: Final = ((codecs.BOM_UTF8, "utf-8-sig"), (codecs.BOM_UTF16_LE, "utf-16"), (codecs.BOM_UTF16_BE, "utf-16"))
+
+
+class BucketObject(NamedTuple):
+    bucket: str
+    key: str
+    version: str  # changes with its content
+
+
+class Block(NamedTuple):
+    """A part of a local file, which an item reads on its standard input after `header`."""
+
+    path: Path
+    offset: int
+    size: int
+    header: bytes = b""
+
+
+class Input(NamedTuple):
+    text: str  # what {} stands for; with `rows` or `block`, what the user is shown
+    name: str  # of its directory among the results; unique, whatever the case of its letters
+    number: int
+    path: Path | None = None
+    stored: BucketObject | None = None
+    rows: tuple[tuple[str, ...], ...] = ()  # as in `invocation.Rows`; a value that names a local file brings it along
+    block: Block | None = None
+
+
+class Values(NamedTuple):
+    """The values of an item whose command has a form, as in `invocation.Rows`."""
+
+    rows: tuple[tuple[str, ...], ...]
+
+
+Given: TypeAlias = str | Path | BucketObject | Values | Block
+"""What a caller passes for one item."""
+
+
+def _refused(message: str, remedy: str = "") -> InvalidArgument:
+    return InvalidArgument(message, reason="BadInput", remedy=remedy)
+
+
+def lines_of(data: bytes, *, null: bool = False, keeps_empty: bool = False) -> list[str]:
+    """Without empty lines; with `keeps_empty`, only without those at the end. Raises InvalidArgument."""
+    if len(data) > LIST_BYTES_MAX:
+        raise _refused(f"the list of inputs has more than {LIST_BYTES_MAX // 2**20} MiB", "split it")
+    try:
+        text = data.decode(next((codec for bom, codec in _BOMS if data.startswith(bom)), "utf-8"))
+    except UnicodeDecodeError as error:
+        line = data[: error.start].count(b"\0" if null else b"\n") + 1
+        raise _refused(f"line {line} of the inputs is not UTF-8", "convert them, such as with iconv") from None
+    if "\0" in text and not null:
+        raise _refused("the inputs contain NUL characters", "use --null for those of find -print0; convert UTF-16")
+    lines = text.split("\0") if null else re.split(r"\r\n|\r|\n", text.replace("\n\ufeff", "\n"))
+    filled = [at for at, each in enumerate(lines) if (each if null else each.strip())]
+    return lines[: filled[-1] + 1] if keeps_empty and filled else [lines[at] for at in filled]
+
+
+def relative_path(path: str | Path) -> str:
+    """Where a local file lies for an item: as it was named, but never outside the item's directory."""
+    absolute, here = Path(os.path.abspath(path)), Path.cwd()
+    if absolute.is_relative_to(here):
+        return absolute.relative_to(here).as_posix()
+    parts = absolute.parts[1:] if os.path.isabs(path) else Path(os.path.normpath(path)).parts
+    return "/".join(part for part in parts if part != "..")
+
+
+def _escaped(text: str) -> str:
+    return _UNSAFE.sub(lambda found: f"%{ord(found[0]):02X}", text) or "%"
+
+
+def _shortened(name: str) -> str:
+    if len(encoded := name.encode()) <= _NAME_BYTES_MAX:
+        return name
+    return f"{encoded[: _NAME_BYTES_MAX - 13].decode(errors='ignore')}~{hashlib.sha256(encoded).hexdigest()[:12]}"
+
+
+def check_file(path: Path) -> None:
+    """Raises InvalidArgument unless it is a regular file."""
+    try:
+        mode = path.stat().st_mode
+    except (OSError, ValueError) as error:
+        is_pattern = any(each in str(path) for each in "*?[")
+        remedy = "no file matches that pattern" if is_pattern else "plain text goes on stdin, without --files"
+        raise _refused(f"cannot read {path}: {getattr(error, 'strerror', error)}", remedy) from None
+    if not stat.S_ISREG(mode):
+        raise _refused(
+            f"{path} is not a regular file",
+            f"name the files in it, as in {path}/*, or put it after :::" * stat.S_ISDIR(mode),
+        )
+
+
+def _check_text(text: str, number: int) -> None:
+    try:
+        is_valid = len(text.encode()) <= batches.TEXT_BYTES_MAX and "\0" not in text
+    except UnicodeEncodeError:
+        raise _refused(f"the name {text[:200]!a} is not UTF-8", "rename it") from None
+    if not is_valid:
+        raise _refused(f"input {number} has a NUL or over {batches.TEXT_BYTES_MAX:,} bytes", "pass a file")
+
+
+def size_of(values: Iterable[str]) -> int:
+    """Returns the bytes that they count towards VALUES_BYTES_MAX: those in a run's input."""
+    return sum(len(json.dumps(each)) + 3 for each in values)
+
+
+def _of_values(given: Values, number: int) -> Input:
+    values = [value for row in given.rows for value in row]
+    for value in values:
+        _check_text(value, number)
+    if len(values) > VALUES_MAX or size_of(values) > VALUES_BYTES_MAX:
+        what = f"item {number} has over {VALUES_MAX:,} values or {VALUES_BYTES_MAX // 2**10} KiB of them"
+        raise _refused(what, "give an item fewer with -N, or let -X choose")
+    text = " ".join(values)
+    text = text if len(text) <= _SHOWN_CHARS_MAX else f"{text[:_SHOWN_CHARS_MAX]}..."
+    name = _shortened(",".join(_escaped(each).replace(",", "%2C") for each in values))
+    return Input(text, name or "%", number, rows=given.rows)
+
+
+def block_name(number: int) -> str:
+    return f"block-{number:07}"
+
+
+def _input_of(given: Given, number: int) -> Input:
+    if isinstance(given, Values):
+        return _of_values(given, number)
+    if isinstance(given, Block):
+        return Input(f"block {number}", block_name(number), number, block=given)
+    text = given if isinstance(given, str) else given.key if isinstance(given, BucketObject) else relative_path(given)
+    _check_text(text, number)
+    if isinstance(given, str):
+        return Input(text, _shortened(_escaped(text)), number)
+    shown = f"./{text}" if text.startswith("-") else text  # or the command would take it for a flag
+    if isinstance(given, Path):
+        check_file(given)
+        return Input(shown, text, number, path=given)
+    if not {"", ".", ".."}.isdisjoint(text.split("/")):
+        raise _refused(f"the key {text[:200]!r} is not a relative path", "choose a prefix without it")
+    return Input(shown, text, number, stored=given)
+
+
+def inputs_of(given: Iterable[Given]) -> list[Input]:
+    """A `Path` is a file, and a `str` plain text. A file that is named twice counts once. Raises InvalidArgument."""
+    found: list[Input] = []
+    taken: dict[str, int] = {}
+    files: set[str] = set()
+    for each in given:
+        item = _input_of(each, len(found) + 1)
+        if item.path is not None:
+            if (absolute := os.path.abspath(item.path)) in files:
+                continue
+            files.add(absolute)
+        if len(found) >= ITEMS_MAX:
+            raise _refused(f"a batch has at most {ITEMS_MAX:,} inputs", "split it")
+        count = taken[item.name.casefold()] = taken.get(item.name.casefold(), 0) + 1
+        found.append(item._replace(name=f"{item.name}~{count}") if count > 1 else item)
+    return found

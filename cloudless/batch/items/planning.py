@@ -1,0 +1,121 @@
+"""Finds the items of a batch that have no result yet."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+
+from cloudless.batch import pages
+from cloudless.batch.files.own_files import Finder
+from cloudless.batch.items.inputs import Input, block_name
+from cloudless.batch.model import MapOptions, Observer
+from cloudless.batch.outputs.merge_journal import MergeJournal
+from cloudless.batch.outputs.results import Results
+from cloudless.batch.transfer.contents import Content
+from cloudless.errors import FailedPrecondition
+from cloudless.wording import counted
+
+_PROGRESS_S: Final = 0.1
+
+
+def digest(*parts: object) -> str:
+    return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
+
+
+@dataclass(frozen=True, kw_only=True)
+class Planner:
+    """`work` stands for all that decides the results and that all items share."""
+
+    work: str
+    finder: Finder
+    digest_of: Callable[[str], str]
+    is_numbered: bool
+    as_0_3: bool  # it continues a batch of that release, whose keys cover only an item's input
+    results: Results | None
+    merged: MergeJournal | None
+    options: MapOptions
+    observer: Observer
+
+    def plan(self, items: Sequence[Input]) -> tuple[list[pages.Planned], set[str]]:
+        """Returns the items to run, and the keys of all. Raises FailedPrecondition (ResultsExist)."""
+        todo, known, outdated = [], self.merged.keys if self.merged else set(), []
+        options, incomplete, printed, shown_s = self.options, 0, 0, time.monotonic()
+        for item in items:
+            if time.monotonic() - shown_s > _PROGRESS_S:
+                self.observer.activity(None, f"reading input {item.number} of {len(items)}")
+                shown_s = time.monotonic()
+            state = self._state(planned := self._planned(item))
+            outdated += [item.name] * (state == "outdated")
+            if state == "outdated" and item.block and options.existing != "overwrite":
+                self._check_records(planned)
+            known.add(planned.key)
+            completes = state == "incomplete" and options.existing != "keep" and not options.at_most_once
+            incomplete += completes
+            if state == "missing" or completes or (state == "outdated" and options.existing == "overwrite"):
+                todo.append(planned)
+            elif self.merged is not None:
+                printed += self.merged.has_printed(item.name)
+        if outdated and options.existing == "refuse":
+            where = self.results.root if self.results and not self.merged else "this directory"
+            raise FailedPrecondition(
+                f"{where} has {counted(len(outdated), 'result')} of another command, script or input, "
+                f"such as {outdated[0]}",
+                reason="ResultsExist",
+                remedy="--overwrite replaces them, and --keep runs only the inputs without a result",
+            )
+        if incomplete:
+            what = f"files are gone from {counted(incomplete, 'result')}"
+            self.observer.note(f"note: {what}, and are made again; --keep leaves such results as they are")
+        if printed:
+            what = f"the output of {counted(printed, 'item')} with a result is not printed again"
+            self.observer.note(f"warning: {what}; --results keeps outputs")
+        if (
+            items
+            and items[-1].block
+            and self.results
+            and (self.results.root / (name := block_name(len(items) + 1))).exists()
+        ):
+            self.observer.note(f"warning: the input has fewer blocks than before, so {name} and later results are old")
+        return todo, known
+
+    def _check_records(self, planned: pages.Planned) -> None:
+        """A block is named by its position, so its old result may lack records that no other block has."""
+        journal = self.merged or self.results
+        if journal is not None and journal.source_of(planned.item.name) not in ("", planned.source):
+            raise FailedPrecondition(
+                f"{planned.item.text} has other records than when it got its result",
+                reason="ResultsExist",
+                remedy="--overwrite runs the changed blocks again; --keep would skip their new records",
+            )
+
+    def _planned(self, item: Input) -> pages.Planned:
+        own = self.finder.own(item)
+        given = {path: self.digest_of(path) for path in own.tree.files.values()}
+        source = item.stored.version if item.stored else ""
+        if item.block is not None:
+            whole = hashlib.sha256()
+            for data in Content(pages.pieces_of(item.block), "").parts():
+                whole.update(data)
+            source = whole.hexdigest()
+        # For a single file, or none, this is the key that the journals of every release have.
+        content = "".join((source, *(given[path] for path in sorted(own.inputs if self.as_0_3 else given))))
+        number = item.number * self.is_numbered
+        key = digest(self.work, item.name, content, number, *([item.rows] if item.rows else ()))[:16]
+        rest = digest(source, number, item.rows)[:16] if self.merged or item.block else ""
+        return pages.Planned(key, item, own, given, rest, source[:32] if item.block else "")
+
+    def _state(self, planned: pages.Planned) -> str:
+        results, name = self.results, planned.item.name
+        state = "missing" if results is None else results.state(name, planned.key)
+        if results is not None and state == "foreign":
+            what = f"{results.root / name} exists, and is not the result of a batch"
+            raise FailedPrecondition(what, reason="ResultsExist", remedy="move it, or choose other --results")
+        if self.merged is None:
+            return state
+        merged = self.merged.state(planned)
+        return state if merged == "missing" and state == "outdated" and not self.merged.has(name) else merged

@@ -1,0 +1,1 @@
+"""Turns the outcomes of items into results on the user's machine. Start at `collection`."""

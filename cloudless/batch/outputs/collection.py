@@ -1,0 +1,269 @@
+"""Turns the outcomes of a batch into results on this machine."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import tempfile
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from cloudless.archive.tarstream import BadArchive
+from cloudless.batch import state
+from cloudless.batch.core import artifacts, batch_files, batches
+from cloudless.batch.core.artifacts import Span
+from cloudless.batch.model import MapResult, MapSummary, Observer
+from cloudless.batch.outputs import merge
+from cloudless.batch.outputs.merge import Merger
+from cloudless.batch.outputs.received import Received, parts_of, receive
+from cloudless.batch.outputs.results import STATE, Results, Staged, lay_out
+from cloudless.batch.pages import Planned
+from cloudless.batch.remote import Remote
+from cloudless.batch.runs import Outcome
+from cloudless.batch.software import missing
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.wording import listed
+
+LAST_LINES: Final = 10
+PRINTED_BYTES_MAX: Final = 64 * 2**20
+NOT_COLLECTED: Final = "NotCollected"
+_LINE_CHARS_MAX: Final = 500
+_COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
+_SEARCHED_BYTES: Final = 2**20
+_WARNINGS_MAX: Final = 20
+_NOT_ABOUT_A_NODE: Final = (
+    merge.EXISTS,
+    merge.UNSEEN,
+    merge.CONFLICT,
+    merge.OUTSIDE,
+    batch_files.FILE_NOT_SENT,
+    NOT_COLLECTED,
+)
+
+
+class Collector:
+    """Without `results`, an item's output goes to the observer. Its files go to `merger`, or else to a directory that
+    is named after the batch. `absolute_path` is as in `Payload`."""
+
+    def __init__(
+        self,
+        remote: Remote,
+        results: Results | None,
+        merger: Merger | None,
+        summary: MapSummary,
+        observer: Observer,
+        *,
+        has_image: bool,
+        absolute_path: str,
+    ) -> None:
+        self._remote, self._results, self._merger, self._has_image = remote, results, merger, has_image
+        self._summary, self._observer, self._prints = summary, observer, results is None
+        self._failed = (results.root / STATE if results else state.directory_of(summary.batch)) / state.FAILED
+        self._absolute_path = absolute_path
+        self._resources = contextlib.ExitStack()
+        self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
+        self._unpacked = (
+            results.journal.new_path() if results else merger.new_path() if merger else self._scratch / "in"
+        )
+        self._warnings, self._told, self._has_failed_files = 0, set[str](), self._failed.exists()
+
+    def close(self) -> None:
+        self._resources.close()
+
+    @property
+    def has_journal(self) -> bool:
+        """Whether a repeated command knows which results were collected."""
+        return self._merger is not None or not self._prints
+
+    def succeeded(self, found: Sequence[tuple[Planned, Outcome]]) -> list[tuple[Planned, Outcome]]:
+        """Returns those whose result is lost."""
+        lost: list[tuple[Planned, Outcome]] = []
+        staged: list[tuple[Planned, Outcome, Staged]] = []
+        since_s = time.monotonic()
+        for planned, outcome in found:
+            try:
+                with self._received(outcome) as received:
+                    staged += self._take(planned, outcome, received)
+            except NotFound:
+                lost.append((planned, outcome._replace(code=artifacts.MISSING, message="its result was lost")))
+            except (BadArchive, FileExistsError, NotADirectoryError) as error:
+                self.failed(planned, outcome._replace(code="InvalidFiles", message=f"cannot store its files: {error}"))
+            if time.monotonic() - since_s > _COMMIT_S:
+                self._commit(staged)
+                since_s = time.monotonic()
+        self._commit(staged)
+        return lost
+
+    @contextlib.contextmanager
+    def _received(self, outcome: Outcome) -> Iterator[Received]:
+        """All results pass one directory, because removing one takes longer than all else that a short item needs."""
+        try:
+            yield receive(self._archive(outcome), self._unpacked)
+        finally:
+            with contextlib.suppress(FileNotFoundError):
+                for name in os.listdir(self._unpacked):
+                    os.unlink(self._unpacked / name)
+
+    def _archive(self, outcome: Outcome) -> Iterable[bytes]:
+        if not outcome.output.artifact:
+            return ()
+        if (span := Span.parse(outcome.output.artifact)).size > artifacts.PART_BYTES:
+            self._observer.activity(self._summary, f"receiving {span.size / 1e6:.0f} MB")
+        return self._remote.read(span)
+
+    def _take(self, planned: Planned, outcome: Outcome, received: Received) -> list[tuple[Planned, Outcome, Staged]]:
+        """Returns the result if it has still to get its name in the results directory."""
+        try:
+            self._check_errors(received)
+            self._check_notes(planned, received)
+            if self._merger is not None:
+                self._warn(planned, self._merger.merge(planned, received, prints=self._prints))
+                received.written = []
+        except FailedPrecondition as error:
+            self._once(error.reason, f"warning: {planned.shown}: {error.message}; it does not count as done")
+            self._fail(planned, outcome._replace(code=error.reason, message=error.message), received)
+            return []
+        if self._has_failed_files:
+            shutil.rmtree(self._failed / planned.item.name, ignore_errors=True)
+        if self._results is not None and not self._prints:
+            return [(planned, outcome, self._results.stage(received)._replace(source=planned.source))]
+        self._print(planned, outcome, received)
+        return []
+
+    def _check_errors(self, received: Received) -> None:
+        """Raises FailedPrecondition if a script went on without a program or a path that it would have had here."""
+        if not self._has_image and (stderr := received.streams.get(batches.STDERR)) is not None:
+            with stderr.open("rb") as file:
+                text = file.read(_SEARCHED_BYTES).decode(errors="replace")
+            if program := next(filter(shutil.which, missing.programs_in(text) if "not found" in text else ()), ""):
+                what = f"its script went on after sh: {program}: not found"
+                raise FailedPrecondition(what, reason=batches.COMMAND_NOT_FOUND)
+            if self._absolute_path and re.search("Permission denied|Read-only file|No such file", text):
+                what = f"its script names {self._absolute_path}, which nodes lack, and went on after an error"
+                raise FailedPrecondition(what, reason=NOT_COLLECTED)
+
+    def _check_notes(self, planned: Planned, received: Received) -> None:
+        """Raises FailedPrecondition for an item that seems to have left its result on its node. Items share the places
+        where files are left, so for one that has another result, this is only a warning."""
+        notes, text = received.notes, planned.shown
+        if notes.strays:
+            what = f"{listed(notes.strays)} changed on its node, where nothing collects files"
+            if not received.written and (self._merger or batches.STDOUT not in received.streams):
+                raise FailedPrecondition(what, reason=NOT_COLLECTED)
+            self._warn(planned, [what])
+        if notes.with_view_paths:
+            name = "/".join(parts_of(notes.with_view_paths[0]))
+            self._once("paths", f"warning: {text}: {name} contains an absolute path of the node, not of this machine")
+        if notes.incomplete:
+            name = "/".join(parts_of(notes.incomplete[0]))
+            self._warn(planned, [f"the extended attributes and hard links of {name} do not come back"])
+        if self._merger is not None:
+            return
+        if above := next((each.parts for each in received.written if each.parts[0] == ".."), None):
+            what = f"{'/'.join(above)} is among its results, without the leading .."
+            self._once("above", f"note: {text}: {what}; --merge puts files where the command wrote them")
+        if notes.deleted:
+            name = "/".join(parts_of(notes.deleted[0]))
+            self._once("deleted", f"note: {text}: it deleted its copy of {name}; only --merge deletes yours")
+
+    def _once(self, kind: str, text: str) -> None:
+        if kind not in self._told:
+            self._told.add(kind)
+            self._observer.note(text)
+
+    def _warn(self, planned: Planned, warnings: Iterable[str]) -> None:
+        for each in warnings:
+            self._warnings += 1
+            if self._warnings <= _WARNINGS_MAX:
+                self._observer.note(f"warning: {planned.shown}: {each}")
+            else:
+                self._once("many", f"warning: there are more than {_WARNINGS_MAX} warnings about results")
+
+    def _commit(self, staged: list[tuple[Planned, Outcome, Staged]]) -> None:
+        if staged and self._results is not None:
+            self._results.commit([(planned.item.name, outcome.key, each) for planned, outcome, each in staged])
+            for planned, outcome, each in staged:
+                self._warn(planned, each.warnings)
+                self._count(planned, outcome, self._results.root / planned.item.name)
+        staged.clear()
+
+    def _print(self, planned: Planned, outcome: Outcome, received: Received) -> None:
+        stdout = received.streams.get(batches.STDOUT)
+        is_small = stdout is None or stdout.stat().st_size <= PRINTED_BYTES_MAX
+        output = stdout.read_bytes() if stdout is not None and is_small else b""
+        if is_small and not received.written:
+            lines = _last_lines(received.streams.get(batches.STDERR), LAST_LINES + 1)
+            if len(lines) > LAST_LINES:
+                self._once(
+                    "cut", f"note: only the last {LAST_LINES} lines of an item's stderr are shown; --results keeps all"
+                )
+            for line in lines[-LAST_LINES:]:
+                self._observer.note(f"{planned.shown}: {line}")
+            self._count(planned, outcome, None, output)
+            return
+        if self._results is None:
+            self._results = Results(Path(tempfile.mkdtemp(prefix=f"{self._summary.batch}-", dir=".")))
+            self._resources.callback(self._results.close)
+            where = f"{self._results.root.name}/; --results chooses the place"
+            self._observer.note(f"note: files and large outputs go to {where}, and --merge puts files in theirs")
+        kept = self._results.stage(received)
+        self._results.commit([(planned.item.name, outcome.key, kept)])
+        self._warn(planned, kept.warnings)
+        self._count(planned, outcome, self._results.root / planned.item.name, output)
+
+    def _count(self, planned: Planned, outcome: Outcome, directory: Path | None, stdout: bytes = b"") -> None:
+        summary, item, node = self._summary, planned.item, outcome.output.node
+        summary.succeeded += 1
+        summary.by_node[node] = summary.by_node.get(node, 0) + 1
+        result = MapResult(planned.shown, node, outcome.output.ms / 1000, directory, stdout, number=item.number)
+        self._observer.result(result)
+
+    def failed(self, planned: Planned, outcome: Outcome) -> None:
+        with contextlib.ExitStack() as stack:
+            received = Received(self._scratch)
+            with contextlib.suppress(NotFound, BadArchive, OSError):
+                if outcome.code != "InvalidFiles":
+                    received = stack.enter_context(self._received(outcome))
+            self._fail(planned, outcome, received)
+
+    def _fail(self, planned: Planned, outcome: Outcome, received: Received) -> None:
+        item, streams, directory = planned.item, received.streams, None
+        lines = _last_lines(streams.get(batches.STDERR)) or _last_lines(streams.get(batches.STDOUT))
+        output = b""
+        # GNU parallel prints it, as `diff` needs. A node sends only the end of a long one.
+        if self._prints and (item.rows or item.block) and outcome.code == "ExitStatus" and batches.STDOUT in streams:
+            output = streams[batches.STDOUT].read_bytes()
+            if len(output) >= batch_files.FAILURE_TAIL_BYTES:
+                self._warn(planned, ["only the end of a failed item's output is printed"])
+        if received.written:
+            with contextlib.suppress(OSError):
+                shutil.rmtree(kept := self._failed / item.name, ignore_errors=True)
+                kept.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                lay_out(received, kept)
+                directory = kept
+        result = MapResult(
+            planned.shown,
+            outcome.output.node if outcome.code not in _NOT_ABOUT_A_NODE else "",
+            outcome.output.ms / 1000,
+            directory,
+            output,
+            error=outcome.message or outcome.code,
+            code=outcome.code,
+            last_lines=lines,
+            number=item.number,
+        )
+        self._summary.failed.append(result)
+        self._observer.result(result)
+
+
+def _last_lines(path: Path | None, count: int = LAST_LINES) -> tuple[str, ...]:
+    if path is None:
+        return ()
+    with path.open("rb") as file:
+        file.seek(max(0, path.stat().st_size - 64 * 2**10))
+        lines = (each[:_LINE_CHARS_MAX] for each in file.read().decode(errors="replace").splitlines() if each.strip())
+        return tuple(lines)[-count:]

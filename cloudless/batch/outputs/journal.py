@@ -1,0 +1,120 @@
+"""The file in which a batch records its results: a JSON object on each line, of which a crash may cut off the last."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final, Generic, TypeVar
+
+import msgspec
+
+from cloudless.batch.files.trees import digest_of
+from cloudless.errors import FailedPrecondition
+
+FORMAT: Final = 1
+
+
+class Line(msgspec.Struct, omit_defaults=True):
+    """What every journal has: its format, the name of its batch, and the digests of local files."""
+
+    format: int = 0
+    batch: str = ""
+    views: bool = False  # with `batch`: its keys cover all that items see, which those of release 0.3 do not
+    file: str = ""  # with its `stamp`, so that an unchanged file is not read again
+    stamp: str = ""
+    digest: str = ""
+
+
+L = TypeVar("L", bound=Line)
+
+
+class Journal(Generic[L]):
+    """Keeps `journal` and a staging area in a directory, for one batch at a time. `about` is the directory that
+    messages name. Raises OSError, and FailedPrecondition. Call `close` when done."""
+
+    def __init__(self, directory: Path, kind: type[L], *, about: Path) -> None:
+        self.directory, self.batch, self._kind, self._about = directory, "", kind, about
+        self.is_of_0_3 = False
+        self.lines: list[L] = []  # those that it had when it was opened, other than digests
+        self._digests: dict[str, tuple[str, str]] = {}
+        self._staging, self._count = directory / "partial", 0
+        directory.mkdir(parents=True, exist_ok=True)
+        self._file = (directory / "journal").open("a+b")
+        try:
+            self._lock()
+            self._load()
+        except BaseException:
+            self._file.close()
+            raise
+        shutil.rmtree(self._staging, ignore_errors=True)
+        self._staging.mkdir()
+
+    def _lock(self) -> None:
+        if sys.platform != "win32":
+            import fcntl
+
+            try:
+                fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                what = f"another batch is writing to {self._about}"
+                raise FailedPrecondition(
+                    what, reason="ResultsBusy", remedy="wait, or choose another directory"
+                ) from None
+
+    def _load(self) -> None:
+        self._file.seek(0)
+        text = b""
+        for text in self._file:
+            with contextlib.suppress(msgspec.DecodeError):  # a line that a crash has cut off
+                line = msgspec.json.decode(text, type=self._kind)
+                if line.format > FORMAT:
+                    what = f"a newer version wrote the results in {self._about}"
+                    raise FailedPrecondition(what, reason="FormatTooNew", remedy="upgrade cloudlessctl")
+                if line.batch:
+                    self.batch, self.is_of_0_3 = line.batch, not line.views
+                if line.file:
+                    self._digests[line.file] = line.stamp, line.digest
+                else:
+                    self.lines.append(line)
+        if not text:
+            self._append(Line(format=FORMAT))
+        elif not text.endswith(b"\n"):
+            self._file.write(b"\n")
+
+    def close(self) -> None:
+        shutil.rmtree(self._staging, ignore_errors=True)
+        self._file.close()
+
+    def _append(self, line: Line) -> None:
+        self._file.write(msgspec.json.encode(line) + b"\n")
+
+    def record(self, lines: Iterable[L]) -> None:
+        """Returns once they would survive a crash."""
+        for line in lines:
+            self._append(line)
+        self._file.flush()
+        os.fsync(self._file.fileno())
+
+    def note_batch(self, name: str) -> None:
+        if name != self.batch:
+            self._append(Line(batch=name, views=True))
+            self._file.flush()
+
+    def new_path(self) -> Path:
+        """Returns an unused path in the staging area."""
+        self._count += 1
+        return self._staging / str(self._count)
+
+    def digest(self, path: str) -> str:
+        """Takes the absolute path of a local file."""
+        status = os.stat(path)
+        stamp = f"{status.st_size}:{status.st_mtime_ns}:{status.st_ctime_ns}"
+        if (known := self._digests.get(path)) is None or known[0] != stamp:
+            known = self._digests[path] = stamp, digest_of(path)
+            with contextlib.suppress(UnicodeEncodeError):
+                self._append(Line(file=path, stamp=stamp, digest=known[1]))
+        return known[1]

@@ -1,0 +1,251 @@
+"""Applies the changes of an item to the user's directory: all of them, or none and the reason.
+
+A node is not trusted. A result may change only its place: the working directory and the paths that the command names,
+without the hidden files that exist there.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import re
+import shutil
+import stat
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from cloudless.archive import tarstream
+from cloudless.batch.core import batches
+from cloudless.batch.core.invocation import Invoker
+from cloudless.batch.files import mentions, paths
+from cloudless.batch.files.payload import Payload
+from cloudless.batch.model import Existing
+from cloudless.batch.outputs.merge_journal import ABSENT, DIRECTORY, MergeJournal
+from cloudless.batch.outputs.received import Received, Written, parts_of, set_date
+from cloudless.batch.pages import Planned
+from cloudless.errors import FailedPrecondition
+from cloudless.host import portable
+
+EXISTS: Final = "FileExists"
+UNSEEN: Final = "FileNotSeen"
+CONFLICT: Final = "Conflict"
+OUTSIDE: Final = "OutsideProject"
+
+
+@dataclass(slots=True)
+class _Plan:
+    states: dict[str, tuple[str, str]] = field(default_factory=dict)  # by path: before and after
+    written: dict[str, Written] = field(default_factory=dict)
+    deleted: list[str] = field(default_factory=list)
+    kept: list[str] = field(default_factory=list)  # the user's files that --keep spares
+    warnings: list[str] = field(default_factory=list)
+
+
+class Merger:
+    """`inputs` has the absolute paths of all items' inputs."""
+
+    def __init__(
+        self, journal: MergeJournal, sent: Payload, invoker: Invoker, existing: Existing, inputs: Iterable[str] = ()
+    ) -> None:
+        self._inputs = set(map(paths.resolved, inputs))
+        self._journal, self._sent, self._invoker, self._existing = journal, sent, invoker, existing
+        self._shared_places = [each for each in sent.named if paths.is_outside(each)]
+        self._sizes = {path: os.path.getsize(path) for path in journal.shared}
+        self._umask = os.umask(0o077)
+        os.umask(self._umask)
+
+    def new_path(self) -> Path:
+        """Returns an unused path at which a result can be received."""
+        return self._journal.journal.new_path()
+
+    def merge(self, planned: Planned, received: Received, *, prints: bool = False) -> list[str]:
+        """Returns warnings. Raises FailedPrecondition before it has changed anything, BadArchive and OSError."""
+        plan = _Plan()
+        for name in sorted(received.notes.deleted, reverse=True):
+            if self._was_seen(path := _absolute(parts_of(name)), planned) and self._admits(path, ABSENT, planned, plan):
+                plan.deleted.append(path)
+        for each in received.written:
+            if self._admits(path := _absolute(each.parts), self._state_after(path, each, planned), planned, plan):
+                plan.written[path] = each
+        if plan.kept and any(before not in (ABSENT, after) for before, after in plan.states.values()):
+            raise _refusal(EXISTS, f"it changed {plan.kept[0]}, which stays, so its input must stay too")
+        plan.warnings += (f"{each} stays as it was" for each in plan.kept)
+        for path in plan.written:
+            above = next(each for each in map(str, Path(path).parents) if each in plan.written or os.path.lexists(each))
+            if not (plan.states[above][1] == DIRECTORY if above in plan.states else os.path.isdir(above)):
+                raise _refusal(CONFLICT, f"it wrote {paths.shown(path)}, but {paths.shown(above)} is no directory here")
+        # A crash from here on leaves a result that the next call finds incomplete.
+        self._journal.record(planned, plan.states, printed=prints and batches.STDOUT in received.streams)
+        self._apply(plan)
+        for name, time_ns in received.notes.dated.items():
+            if (path := _absolute(parts_of(name))) in planned.given or path in self._journal.shared:
+                with contextlib.suppress(FileNotFoundError):
+                    os.utime(path, ns=(time_ns, time_ns))
+        return plan.warnings
+
+    def _state_after(self, path: str, written: Written, planned: Planned) -> str:
+        kind, target = written.entry.kind, written.entry.target
+        if kind is not tarstream.Kind.SYMLINK:
+            return str(written.digest) if kind is tarstream.Kind.FILE else DIRECTORY
+        # With `..` after another name, a later link could change where this one leads.
+        leads_to = os.path.normpath(os.path.join(os.path.realpath(os.path.dirname(path)), target))
+        is_plain = ".." not in re.sub(r"^(\.\.?(/|$))*", "", target).split("/")
+        if not is_plain or paths.is_hidden(leads_to) or not self._is_in_place(leads_to, planned):
+            raise _refusal(OUTSIDE, f"it made {paths.shown(path)} a link to {target[:200]!r}, outside its place")
+        return self._journal.link_state(target)
+
+    def _was_seen(self, path: str, planned: Planned) -> bool:
+        name, trees = paths.view_path(path), (planned.own.tree, self._sent.tree)
+        is_listed = any(name in each.files or path in each.stand_ins or path in each.links for each in trees)
+        # What lies behind a link is seen only under its real path.
+        return (is_listed or self._journal.state_of(path) == DIRECTORY) and paths.resolved(path) == path
+
+    def _is_in_place(self, path: str, planned: Planned) -> bool:
+        """A named path may be the beginning of a name, or a pattern such as frames/%03d.png."""
+        if not paths.is_outside(path):
+            return True
+        beside_inputs = (os.path.join(os.path.dirname(each), "") for each in planned.own.inputs)
+        named = (re.split(r"[%$*{]", each)[0] for each in (*self._shared_places, *planned.own.named, *beside_inputs))
+        return any(path.startswith(each) for each in named if len(Path(each).parts) > 1)
+
+    def _check_place(self, path: str, after: str, planned: Planned) -> None:
+        named = (*self._sent.named, *planned.own.named)
+        leads_to_named = after == DIRECTORY and any(each.startswith(os.path.join(path, "")) for each in named)
+        if not (leads_to_named or self._is_in_place(path, planned)):
+            raise _refusal(OUTSIDE, f"it changed {paths.shown(path)}, which is outside this directory and is not named")
+        if not paths.is_hidden(path) or path in planned.given or path in self._journal.shared:
+            return
+        top = next(each for each in reversed((Path(path), *Path(path).parents)) if paths.is_hidden(each))
+        is_new = top.parent.resolve() != Path.home().resolve() and (
+            not os.path.lexists(top) or self._journal.is_made(str(top))
+        )
+        if not (is_new or any(paths.is_hidden(each) and Path(path).is_relative_to(each) for each in named)):
+            raise _refusal(OUTSIDE, f"it changed {paths.shown(path)}, which is hidden and is not named")
+
+    def _admits(self, path: str, after: str, planned: Planned, plan: _Plan) -> bool:
+        """Returns whether the path has to change. Raises FailedPrecondition if it must not."""
+        journal, shown = self._journal, paths.shown(path)
+        now, seen = journal.state_of(path), planned.given.get(path, journal.shared.get(path))
+        if path in planned.own.tree.links or path in self._sent.tree.links:
+            seen = now
+        elif after == DIRECTORY and os.path.islink(path) and os.path.isdir(path):  # a link that was not listed
+            return False
+        is_replaced = plan.states.get(path, (now, now))[1] != now  # by another kind of entry, after its deletion
+        if now == after and after in (ABSENT, DIRECTORY) and not is_replaced:
+            # A node returns a directory that it was given only if the item has changed its mode.
+            return now == DIRECTORY and any(path in each.directories for each in (self._sent.tree, planned.own.tree))
+        self._check_place(path, after, planned)
+        writer = journal.writes[path].item if journal.is_as_written(path) else None
+        other = (writer or "").replace("%2F", "/")
+        is_of_other = writer not in (None, planned.item.name) and now != seen and (now != ABSENT or seen is not None)
+        if is_replaced or (now == DIRECTORY and after == ABSENT):
+            pass
+        elif now == after:
+            if is_of_other and after != ABSENT and os.lstat(path).st_size:
+                has_grown = seen is not None and os.lstat(path).st_size > self._sizes.get(path, 0)
+                if has_grown or self._may_append(path, planned):
+                    raise _refusal(CONFLICT, f"it may have appended to {shown}, as did the item {other}")
+                plan.warnings.append(f"another item wrote the same to {shown}, which has it only once")
+        elif is_of_other:
+            raise _refusal(CONFLICT, f"it changed {shown}, and so did the item {other}, in another way")
+        elif seen is not None and now != seen:
+            raise _refusal(CONFLICT, f"it changed {shown}, which has changed here since it was sent")
+        elif now != ABSENT and path in self._inputs and seen is None and path not in planned.own.inputs:
+            # The item could not see it, so `mv -n` or a search for a free name had no chance.
+            raise _refusal(CONFLICT, f"it wrote {shown}, which is another item's input")
+        elif now == DIRECTORY:
+            raise _refusal(CONFLICT, f"it wrote {shown}, which is a directory here")
+        elif now != ABSENT and path not in planned.own.inputs and writer is None:
+            if self._existing == "keep":
+                plan.kept.append(shown)
+                return False
+            if not self._was_seen(path, planned):  # here, it might have appended to the file, or skipped it
+                raise _refusal(UNSEEN, f"it wrote {shown}, which you have, and which it could not see")
+            if self._existing == "refuse":
+                raise _refusal(EXISTS, f"it {'deleted' if after == ABSENT else 'changed'} {shown}, which you have")
+        if now not in (ABSENT, after) and after != ABSENT and os.path.islink(path) and seen is None:
+            plan.warnings.append(f"the link {shown} is replaced, and what it led to is unchanged")
+        elif now not in (ABSENT, DIRECTORY, after) and after != ABSENT and os.lstat(path).st_nlink > 1:
+            plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
+        plan.states[path] = now, after
+        return True
+
+    def _may_append(self, path: str, planned: Planned) -> bool:
+        """Whether the item's command or one of its scripts may append to the file, judged by their text."""
+        item = planned.item
+        words = self._invoker.spelled(item.text, item.rows, item.number)
+        has_slot = any("{%}" in word for word in self._sent.command)  # the spelled command does not have its value
+        if words[:2] == ["sh", "-c"] and not has_slot:
+            words[2] = mentions.without_other_appends(words[2], os.path.basename(path))
+        return self._sent.script_appends or mentions.appends(" ".join(words))
+
+    def _apply(self, plan: _Plan) -> None:
+        """New files come first and deletions last, so that a crash loses no input whose result is missing."""
+        if deletes_first := not plan.written.keys().isdisjoint(plan.deleted):
+            plan.warnings += _delete(plan.deleted)
+        renamed = {plan.states[each][0]: each for each in plan.deleted}  # by content
+        for path, each in sorted(plan.written.items(), key=lambda one: os.path.lexists(one[0])):
+            os.makedirs(path if each.entry.kind is tarstream.Kind.DIRECTORY else os.path.dirname(path), exist_ok=True)
+            if each.entry.kind is tarstream.Kind.DIRECTORY:  # it may only lose permissions, and none of its owner
+                os.chmod(path, stat.S_IMODE(os.stat(path).st_mode) & (each.entry.mode | 0o7700))
+            elif each.entry.kind is tarstream.Kind.SYMLINK:
+                with contextlib.suppress(FileNotFoundError):
+                    os.unlink(path)
+                os.symlink(each.entry.target, path)
+            elif each.entry.kind is tarstream.Kind.FILE:
+                self._put(each, path, renamed.get(str(each.digest), path))
+        if not deletes_first:
+            plan.warnings += _delete(plan.deleted)
+
+    def _put(self, written: Written, path: str, earlier: str) -> None:
+        """`earlier` is the file's path before the item ran. It gets no permission that it lacked there, unless the
+        umask allows that."""
+        allowed = ~self._umask | (stat.S_IMODE(os.stat(earlier).st_mode) if os.path.isfile(earlier) else 0)
+        beside = os.path.join(os.path.dirname(path), f".cloudless-map-{os.getpid()}")
+        set_date(written)
+        try:
+            shutil.move(written.content, beside)
+            if os.path.isfile(earlier):
+                _copy_access(earlier, beside)
+            with open(beside, "rb" if portable.POSIX else "rb+") as file:
+                portable.set_mode(file.fileno(), written.entry.mode & 0o777 & allowed)
+                os.fsync(file.fileno())
+            os.replace(beside, path)
+        except BaseException:
+            with contextlib.suppress(OSError):
+                os.unlink(beside)
+            raise
+
+
+def _copy_access(old: str, new: str) -> None:
+    """An edited or renamed file keeps its owner, attributes and access lists, as far as the user may set them."""
+    status = os.stat(old)
+    with contextlib.suppress(OSError):
+        if portable.POSIX:
+            os.chown(new, status.st_uid, status.st_gid)
+    with contextlib.suppress(OSError):
+        for name in os.listxattr(old) if hasattr(os, "listxattr") else ():
+            if name.startswith(("user.", "system.posix_acl")):
+                os.setxattr(new, name, os.getxattr(old, name))
+
+
+def _delete(deleted: Sequence[str]) -> Iterator[str]:
+    """Yields a warning for each directory that has files which the item did not see."""
+    for path in deleted:
+        try:
+            (os.rmdir if os.path.isdir(path) and not os.path.islink(path) else os.unlink)(path)
+        except OSError as error:
+            if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
+                raise
+            yield f"it deleted {paths.shown(path)}, which stays because it has other files here"
+
+
+def _absolute(parts: Sequence[str]) -> str:
+    return os.path.abspath(os.path.join(".", *parts))
+
+
+def _refusal(reason: str, what: str) -> FailedPrecondition:
+    return FailedPrecondition(what, reason=reason)

@@ -1,0 +1,160 @@
+"""What one command has merged into one directory, so that a repeat does only what is missing.
+
+The journal lies in the user's state directory, because the directory itself must end as a local loop would leave it.
+Its paths are absolute and percent-encoded. The state of a path is the digest of a file, `DIRECTORY`, `LINK` with the
+target, or `ABSENT`.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+from urllib.parse import quote, unquote_to_bytes
+
+from cloudless.batch.files.paths import resolved
+from cloudless.batch.outputs.journal import Journal, Line
+from cloudless.batch.pages import Planned
+
+ABSENT: Final = ""
+DIRECTORY: Final = "directory"
+LINK: Final = "link:"
+
+
+class _Line(Line, omit_defaults=True):
+    """Without `item`, it has the files that all items of `work` were given."""
+
+    item: str = ""
+    key: str = ""
+    work: str = ""
+    source: str = ""
+    printed: bool = False  # it had output, which no directory of results has kept
+    given: dict[str, str] = {}
+    wrote: dict[str, tuple[str, str]] = {}
+
+
+class Write(NamedTuple):
+    """The item that has last changed a path, the state that it left, and the state before the command's first run."""
+
+    item: str
+    state: str
+    original: str
+
+
+def _encoded(path: str) -> str:
+    return quote(os.fsencode(path))
+
+
+def _decoded(path: str) -> str:
+    return os.fsdecode(unquote_to_bytes(path))
+
+
+class MergeJournal:
+    """Raises OSError, and FailedPrecondition. Call `close` when done."""
+
+    def __init__(self, directory: Path) -> None:
+        self.journal = Journal(directory, _Line, about=Path.cwd())
+        self.writes: dict[str, Write] = {}
+        self.shared: Mapping[str, str] = {}
+        self._items: dict[str, _Line] = {}
+        self._works: dict[str, _Line] = {}
+        self._work = ""
+        self._is_current: dict[str, bool] = {}
+        for line in self.journal.lines:
+            self._learn(line)
+
+    def close(self) -> None:
+        self.journal.close()
+
+    @property
+    def keys(self) -> set[str]:
+        return {each.key for each in self._items.values()}
+
+    def has(self, item: str) -> bool:
+        return item in self._items
+
+    def has_printed(self, item: str) -> bool:
+        return item in self._items and self._items[item].printed
+
+    def _learn(self, line: _Line) -> None:
+        (self._items if line.item else self._works)[line.item or line.work] = line
+        for text, (before, after) in line.wrote.items():
+            earlier = self.writes.get(path := _decoded(text))
+            self.writes[path] = Write(
+                line.item, after, earlier.original if earlier and earlier.state == before else before
+            )
+
+    def begin(self, work: str, shared: Mapping[str, str], packages: str) -> None:
+        """`shared` has the digests of the files that all items get, and `packages` stands for their environment."""
+        self._work, self.shared = work, shared
+        if work not in self._works:
+            given = {_encoded(path): digest for path, digest in shared.items()}
+            self._record(_Line(work=work, source=packages, given=given))
+        self._is_current = {
+            name: line.source == packages and self._has_same_files(line, shared) for name, line in self._works.items()
+        }
+
+    def _record(self, line: _Line) -> None:
+        self.journal.record([line])
+        self._learn(line)
+
+    def record(self, planned: Planned, wrote: Mapping[str, tuple[str, str]], *, printed: bool) -> None:
+        given = {_encoded(path): digest for path, digest in planned.given.items()}
+        changes = {_encoded(path): states for path, states in wrote.items()}
+        item, key, source = planned.item.name, planned.key, planned.source
+        self._record(
+            _Line(item=item, key=key, work=self._work, source=source, printed=printed, given=given, wrote=changes)
+        )
+
+    def state_of(self, path: str) -> str:
+        try:
+            if os.path.islink(path):
+                return LINK + _encoded(os.readlink(path))
+            mode = os.stat(path).st_mode
+        except (FileNotFoundError, NotADirectoryError):
+            return ABSENT
+        return DIRECTORY if stat.S_ISDIR(mode) else self.journal.digest(path) if stat.S_ISREG(mode) else "special"
+
+    @staticmethod
+    def link_state(target: str) -> str:
+        return LINK + _encoded(target)
+
+    def is_as_written(self, path: str) -> bool:
+        """Whether the command has changed the path, and nobody since."""
+        return path in self.writes and self.writes[path].state == self.state_of(path)
+
+    def is_made(self, path: str) -> bool:
+        """Whether the command has created what is at the path."""
+        path = resolved(path) if self.writes else path
+        return path in self.writes and self.writes[path].original == ABSENT and self.is_as_written(path)
+
+    def _has_same_files(self, line: _Line, now: Mapping[str, str]) -> bool:
+        """The command's own changes do not count, and neither does what the user has since done to its outputs."""
+        before = {_decoded(path): digest for path, digest in line.given.items()}
+        differing = (path for path in {*before, *now} if before.get(path) != now.get(path))
+        return all(self.is_as_written(path) or (path not in before and path in self.writes) for path in differing)
+
+    def source_of(self, name: str) -> str:
+        return self._items[name].source if name in self._items else ""
+
+    def state(self, planned: Planned) -> Literal["missing", "done", "incomplete", "outdated"]:
+        """`incomplete`: a part of its result was undone. `outdated`: its result is of another script or input, or a
+        second run would not start from the same input."""
+        if (line := self._items.get(planned.item.name)) is None:
+            return "missing"
+        changed = {_decoded(path): old for path, (old, new) in line.wrote.items() if new not in (old, DIRECTORY)}
+        if not changed:
+            changed = {_decoded(path): old for path, (old, new) in line.wrote.items() if new != old}
+        if not changed and line.printed:
+            return "missing"
+        undone = {path for path, old in changed.items() if self.state_of(path) == old and not self.is_as_written(path)}
+        is_current = self._is_current.get(line.work) and line.source == planned.source
+        is_current = is_current and self._has_same_files(line, planned.given)
+        if undone == changed.keys() and (undone or not is_current):
+            return "missing"
+        has_lost_input = any(_decoded(path) in changed.keys() - undone for path in line.given)
+        if not is_current or (undone and has_lost_input):
+            return "outdated"
+        return "incomplete" if undone else "done"

@@ -1,0 +1,95 @@
+"""Reads the archive of an item's result. A node wrote it, so nothing in it decides where this module writes."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import BinaryIO, Final, NamedTuple
+
+from cloudless.archive import tarstream
+from cloudless.batch.core import artifacts, batch_files, batches
+from cloudless.host import portable
+
+ENTRIES_MAX: Final = 200_000
+_NOT_ON_WINDOWS: Final = re.compile(r'[\\:*?"<>|\x00-\x1f]')
+
+
+class Written(NamedTuple):
+    """An entry that an item has made or changed. `parts` is its path from the working directory."""
+
+    parts: tuple[str, ...]
+    entry: tarstream.Entry
+    content: Path  # of a file
+    digest: artifacts.Digest
+
+
+@dataclass(slots=True)
+class Received:
+    """A result whose contents lie in `directory`, under names of their own."""
+
+    directory: Path
+    streams: dict[str, Path] = field(default_factory=dict)  # stdout and stderr, unless they are empty
+    written: list[Written] = field(default_factory=list)
+    notes: batch_files.Notes = field(default_factory=batch_files.Notes)
+
+
+def parts_of(name: str) -> tuple[str, ...]:
+    """Returns the path that a result names, from the working directory. Raises BadArchive."""
+    parts = batch_files.relative_parts(name)
+    if not portable.POSIX and any(map(_NOT_ON_WINDOWS.search, parts)):
+        raise tarstream.BadArchive(f"Windows does not allow the name {name[:200]!r}")
+    return parts
+
+
+def receive(archive: Iterable[bytes], directory: Path) -> Received:
+    """Makes the directory only if the result has content. Raises BadArchive."""
+    received, decoder, digest = Received(directory), tarstream.Decoder(), artifacts.Digest()
+    with contextlib.ExitStack() as stack:
+        file: BinaryIO | None = None
+        for part in (each for data in archive for each in decoder.feed(data)):
+            if isinstance(part, bytes) and file is not None:
+                file.write(part)
+                digest.update(part)
+            elif isinstance(part, tarstream.Done):
+                stack.close()
+            elif isinstance(part, tarstream.Entry):
+                file, digest = None, artifacts.Digest()
+                path = _note(received, part, digest)
+                if part.kind is tarstream.Kind.FILE:
+                    directory.mkdir(exist_ok=True)
+                    mode = (part.mode if part.mtime_ns is not None else 0o777 if part.mode & 0o100 else 0o666) & 0o777
+                    file = stack.enter_context(open(path, "xb", opener=_opener(mode | 0o600)))
+    if (notes := received.streams.pop(batch_files.NOTES, None)) is not None:
+        received.notes = batch_files.notes_of(notes.read_bytes())
+    return received
+
+
+def _note(received: Received, entry: tarstream.Entry, digest: artifacts.Digest) -> Path:
+    """Returns where the entry's content goes."""
+    if entry.path in (batches.STDOUT, batches.STDERR, batch_files.NOTES) and entry.kind is tarstream.Kind.FILE:
+        if entry.path == batch_files.NOTES and entry.size > batch_files.NOTES_BYTES_MAX:
+            raise tarstream.BadArchive("the notes of the result are too long")
+        received.streams[entry.path] = received.directory / entry.path
+        return received.streams[entry.path]
+    if len(received.written) >= ENTRIES_MAX:
+        raise tarstream.BadArchive(f"the result has more than {ENTRIES_MAX:,} entries")
+    content = received.directory / str(len(received.written))
+    if (parts := parts_of(entry.path)) and parts[-1] != "..":
+        received.written.append(Written(parts, entry, content, digest))
+    elif entry.kind is not tarstream.Kind.DIRECTORY:
+        raise tarstream.BadArchive(f"the entry {entry.path[:200]!r} has no name")
+    return content
+
+
+def _opener(mode: int) -> Callable[[str, int], int]:
+    return lambda path, flags: os.open(path, flags, mode)
+
+
+def set_date(written: Written) -> None:
+    if (mtime_ns := written.entry.mtime_ns) is not None:
+        with contextlib.suppress(OSError, OverflowError):
+            os.utime(written.content, ns=(mtime_ns, mtime_ns))

@@ -1,0 +1,156 @@
+"""The results directory of a batch: one directory for each input, which appears whole or not at all.
+
+`.cloudless-map/journal` has a JSON object on each line: the format, the batch, the digests of input files, and for
+each result its files and the key of the command and input that made it. A line is written before its result gets its
+name.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+from urllib.parse import quote, unquote_to_bytes
+
+from cloudless.archive import tarstream
+from cloudless.batch.core import batches
+from cloudless.batch.outputs.journal import Journal, Line
+from cloudless.batch.outputs.received import Received, set_date
+from cloudless.host import portable
+
+STATE: Final = ".cloudless-map"
+_SYNCS_AT_ONCE: Final = 8  # a disk serves them with one flush
+
+
+class _Line(Line, omit_defaults=True):
+    result: str = ""
+    key: str = ""
+    files: tuple[str, ...] = ()  # of the result, percent-encoded
+    source: str = ""  # stands for the records of a block
+
+
+class Staged(NamedTuple):
+    """A result that is unpacked, and has no name yet."""
+
+    directory: Path
+    files: tuple[str, ...]  # by their paths in it
+    warnings: tuple[str, ...]
+    source: str = ""
+
+
+class Results:
+    """Raises OSError, and FailedPrecondition. Call `close` when done."""
+
+    def __init__(self, root: Path) -> None:
+        self.root, self.journal = root, Journal(root / STATE, _Line, about=root)
+        self._results = {each.result: each for each in self.journal.lines}
+        self._syncing = ThreadPoolExecutor(_SYNCS_AT_ONCE)
+
+    def close(self) -> None:
+        self._syncing.shutdown()
+        self.journal.close()
+
+    def state(self, name: str, key: str) -> Literal["missing", "done", "incomplete", "outdated", "foreign"]:
+        """`incomplete`: one of its files is gone. `outdated`: of another command or input. `foreign`: no batch has made
+        what is at its path."""
+        if not os.path.lexists(path := self.root / name):
+            return "missing"
+        if (known := self._results.get(name)) is None or not path.is_dir():
+            return "foreign"
+        if known.key != key:
+            return "outdated" if known.key else "missing"  # without a key, its replacement was interrupted
+        return "done" if all(os.path.lexists(path / _decoded(each)) for each in known.files) else "incomplete"
+
+    def source_of(self, name: str) -> str:
+        return self._results[name].source if name in self._results else ""
+
+    def stage(self, received: Received) -> Staged:
+        return lay_out(received, self.journal.new_path())
+
+    def commit(self, results: Sequence[tuple[str, str, Staged]]) -> None:
+        """Takes the name and key of each. It replaces only files that the journal knows, so check `state` first."""
+        new = []
+        paths = [os.path.join(staged.directory, each) for _, _, staged in results for each in staged.files]
+        list(self._syncing.map(_sync, (paths[at::_SYNCS_AT_ONCE] for at in range(min(len(paths), _SYNCS_AT_ONCE)))))
+        for name, key, staged in results:
+            files = tuple(quote(os.fsencode(each)) for each in staged.files)
+            line = _Line(result=name, key=key, files=files, source=staged.source)
+            if name in self._results and (self.root / name).is_dir():
+                self._update(line, staged)
+            else:
+                new.append((line, staged))
+        self._record([line for line, _ in new])
+        for line, staged in new:
+            (self.root / line.result).parent.mkdir(parents=True, exist_ok=True)
+            os.rename(staged.directory, self.root / line.result)
+
+    def _record(self, lines: Sequence[_Line]) -> None:
+        self._results |= {each.result: each for each in lines}
+        self.journal.record(lines)
+
+    def _update(self, line: _Line, staged: Staged) -> None:
+        """File by file, because the user may have put files of their own there. A result with the same key is only
+        completed."""
+        directory, old = self.root / line.result, self._results[line.result]
+        if old.key != line.key:
+            for each in set(line.files).difference(old.files):
+                _set_aside(directory / _decoded(each))
+            self._record([_Line(result=line.result, files=tuple({*old.files, *line.files}))])
+            for each in old.files:
+                (directory / _decoded(each)).unlink(missing_ok=True)
+        for each in (one for one in staged.files if not os.path.lexists(directory / one)):
+            (directory / each).parent.mkdir(parents=True, exist_ok=True)
+            os.rename(staged.directory / each, directory / each)
+        self._record([line])
+        shutil.rmtree(staged.directory, ignore_errors=True)
+
+
+def _sync(paths: Sequence[str]) -> None:
+    for path in filter(os.path.getsize, paths):
+        with open(path, "rb" if portable.POSIX else "rb+", buffering=0) as file:
+            os.fsync(file.fileno())
+
+
+def _decoded(file: str) -> str:
+    """The journal is text, and a file's name need not be."""
+    return "/".join(tarstream.parts(os.fsdecode(unquote_to_bytes(file))))
+
+
+def _set_aside(path: Path) -> Path | None:
+    """Frees a name by adding ~ to it. Returns the new path, or None if the name was free."""
+    target = path
+    while os.path.lexists(target):
+        target = target.with_name(f"{target.name}~")
+    return None if target == path else path.rename(target)
+
+
+def lay_out(received: Received, directory: Path) -> Staged:
+    """Moves a result into a new directory, which always gets `stdout`. A path outside the item's working directory
+    loses its leading `..`, and no link is made. Raises FileExistsError and NotADirectoryError if paths collide."""
+    directory.mkdir()
+    links = []
+    for each in received.written:
+        path = directory.joinpath(*(part for part in each.parts if part != ".."))
+        if each.entry.kind is tarstream.Kind.DIRECTORY:
+            path.mkdir(each.entry.mode & 0o777 | 0o700, parents=True, exist_ok=True)
+        elif each.entry.kind is not tarstream.Kind.FILE:
+            links.append("/".join(each.parts))
+        elif os.path.lexists(path):
+            raise FileExistsError(f"two of them would be stored as {path.relative_to(directory)}")
+        else:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            set_date(each)
+            shutil.move(each.content, path)
+    warnings = [f"links are not copied: {', '.join(links[:5])}"] * bool(links)
+    for name in dict.fromkeys((batches.STDOUT, *received.streams)):
+        if (own := _set_aside(directory / name)) is not None:
+            warnings.append(f"its file {name} is stored as {own.name}")
+        if name in received.streams:
+            shutil.move(received.streams[name], directory / name)
+        else:
+            (directory / name).touch()
+    files = (Path(at, name).relative_to(directory).as_posix() for at, _, names in os.walk(directory) for name in names)
+    return Staged(directory, tuple(files), tuple(warnings))

@@ -1,0 +1,233 @@
+"""Builds the packages and programs of a batch for each platform of its nodes, so nodes need no package index."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import tempfile
+import zlib
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from cloudless.archive import tarstream
+from cloudless.batch.core import artifacts
+from cloudless.batch.model import MapOptions
+from cloudless.batch.software import conda_archive, environment_cache, programs, targets
+from cloudless.batch.software.environment_cache import Entry
+from cloudless.batch.software.packages import Requirements
+from cloudless.batch.transfer.contents import Content
+from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host.python_packages import installation
+from cloudless.host.python_packages.interpreter import Interpreter
+
+# The order in which a series is taken from conda-forge: the one with the most wheels first.
+_SERIES: Final = ("3.13", "3.12", "3.14", "3.15", "3.11", "3.10", "3.9", "3.8", "3.7")
+_MTIME_S: Final = 946_684_800  # of every file, so that equal packages have one digest
+
+
+class Environments:
+    """`store` takes an archive, and returns its span. `packages` and `programs` have the spans by platform;
+    a platform without an entry gets no items, unless none has one."""
+
+    def __init__(self, options: MapOptions, *, store: Callable[[Content], str], note: Callable[[str], None]) -> None:
+        self._options, self._store, self._note = options, store, note
+        self.packages: dict[str, str] = {}
+        self.programs: dict[str, str] = {}
+
+    def build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
+        """Raises InvalidArgument, and FailedPrecondition (BuildFailed, NoNodes, ToolMissing) if no node is served."""
+        for note in wanted.notes:
+            self._note(note)
+        try:
+            self._build(wanted, platforms)
+        except (FailedPrecondition, InvalidArgument) as error:
+            if not wanted.is_optional or error.reason not in ("BuildFailed", "ToolMissing", "BadInput"):
+                raise
+            self._note(f"warning: items run without the packages of {wanted.origin}: {error.message}")
+            if asked := tuple(self._options.programs):
+                self._build(Requirements(None, None, programs=asked, channels=("conda-forge",)), platforms)
+
+    def _build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
+        fitting = [each for each in platforms if targets.fits(each.python.version, wanted.python)]
+        if not (wanted.file or wanted.listed or wanted.programs) and len(fitting) == len(platforms):
+            return
+        if not platforms:
+            remedy = "join one, or upgrade them: cloudlessctl get nodes"
+            raise FailedPrecondition("no node can run batches", reason="NoNodes", remedy=remedy)
+        names_python = any(re.match(r"(.*::)?python(?![\w.-])", each) for each in wanted.programs)
+        if not fitting and not names_python:
+            self._note(f"note: no node has a Python {wanted.python}, which {wanted.origin} requires, so one goes along")
+            wanted = wanted._replace(programs=(*wanted.programs, f"python={_series_for(wanted)}"))
+            names_python = True
+        failures = []
+        for target in platforms:
+            try:
+                self._build_for(target, wanted, is_partial=0 < len(fitting) < len(platforms))
+            except FailedPrecondition as error:
+                if error.reason != "BuildFailed":
+                    raise
+                failures.append(error)
+        if len(failures) == len(platforms):
+            if names_python or self._options.image:  # the Python is already chosen
+                raise failures[0]
+            if not (series := _series_with_wheels(wanted, zip(platforms, failures, strict=True), self._note)):
+                raise failures[0]
+            self._note(f"note: the packages have wheels only for another Python, so {series} goes along")
+            self._build(wanted._replace(programs=(*wanted.programs, f"python={series}")), platforms)
+            return
+        for failure in failures:
+            self._note(f"warning: some nodes get no items: {failure.message}")
+
+    def _build_for(self, target: targets.Target, wanted: Requirements, *, is_partial: bool) -> None:
+        """With `is_partial`, even a batch without packages has an archive of them, which marks the nodes that fit."""
+        python, found = target.python, None
+        if wanted.programs:
+            found = self._programs(wanted, python)
+            python = python._replace(version=found.python or python.version)
+        if not targets.fits(python.version, wanted.python):
+            what = f"{wanted.origin} requires Python {wanted.python}, not {python}"
+            raise FailedPrecondition(what, reason="BuildFailed", remedy=f"use --with python={_series_for(wanted)}")
+        if wanted.file or wanted.listed or is_partial:
+            installed = self._packages(wanted, python, found.distributions if found else ())
+            self.packages[target.key] = self._store(installed.content)
+        if found is not None:
+            self.programs[target.key] = self._store(found.content)
+
+    def _programs(self, wanted: Requirements, python: Interpreter) -> Entry:
+        channels, has_gpu = wanted.channels or ("conda-forge",), self._options.gpus > 0
+        key = environment_cache.key_of(sorted(wanted.programs), channels, python, has_gpu)
+        if (entry := environment_cache.load(key)) is None:
+            self._note(f"fetching {', '.join(map(_name, wanted.programs))[:200]} for {python.machine}")
+            found = programs.fetch(wanted.programs, channels, python, has_gpu=has_gpu)
+            extents, end = conda_archive.joined(found.frames)
+            entry = Entry(Content.of(*extents, end).digest, extents, end, found.python, found.distributions)
+            if not any(each.startswith(("file:", "/", ".")) for each in (*channels, *wanted.programs)):
+                environment_cache.save(key, entry)
+        return entry
+
+    def _packages(self, wanted: Requirements, python: Interpreter, provided: Collection[str]) -> Entry:
+        """Packages from this machine's files are installed each time, because they change without their list."""
+        assert wanted.origin is not None
+        with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
+            listed, directory = _list_file(wanted, Path(scratch)), Path(scratch, "packages")
+            if not listed.exists():
+                return environment_cache.keep(archive(directory))
+            if not python.version:
+                raise targets.unknown_python(self._options)
+            lists = environment_cache.lists_in(listed, home := wanted.origin.parent)
+            key = environment_cache.key_of(lists, home.absolute(), python, sorted(provided), bool(self._options.image))
+            if (entry := environment_cache.load(key)) is None:
+                self._note(f"installing the packages of {wanted.origin} for {python}")
+                # A package that the user lists keeps the listed version, even if a program brings another.
+                words = set(
+                    re.findall(r"[\w.]+", listed.read_text("latin-1").replace("\0", "").replace("-", "_").lower())
+                )
+                is_local = installation.install(
+                    listed,
+                    directory,
+                    python,
+                    directory=home,
+                    provided=sorted(name for name in provided if name.lower() not in words),
+                    on_build=lambda names: self._note(f"building {names} from source, for lack of a wheel"),
+                )
+                notes = () if self._options.image else tuple(self._use_headless_opencv(directory, python))
+                entry = replace(environment_cache.keep(archive(directory)), notes=notes)
+                if lists is not None and not is_local:
+                    environment_cache.save(key, entry)
+        for note in entry.notes:
+            self._note(note)
+        return entry
+
+    def _use_headless_opencv(self, packages: Path, python: Interpreter) -> Iterator[str]:
+        """Yields notes. The usual wheel needs a desktop's libraries, and its twin lacks only the windows."""
+        for info in sorted(packages.glob("opencv_*python-*.dist-info"), key=lambda each: len(each.name)):
+            name, _, version = info.stem.partition("-")
+            listed, twin = packages.with_name(f"{name}.txt"), packages.with_name(name)
+            listed.write_text(f"{name}_headless=={version}")
+            try:
+                installation.install(listed, twin, python, provided=["numpy"])
+            except FailedPrecondition:  # the items' error then names the library that they lack
+                continue
+            yield f"note: nodes have no display, so {name.replace('_', '-')}-headless is used"
+            for each in (packages / "cv2", packages / f"{name}.libs"):
+                shutil.rmtree(each, ignore_errors=True)
+            shutil.copytree(twin, packages, dirs_exist_ok=True)
+
+
+def _name(spec: str) -> str:
+    """Returns a match spec without its channel, whose URL may have a password."""
+    return spec.rpartition("::")[2]
+
+
+def _list_file(wanted: Requirements, scratch: Path) -> Path:
+    """Returns the file that lists the Python packages. It does not exist if there are none."""
+    assert wanted.origin is not None
+    listed, home = wanted.file or scratch / "requirements.txt", wanted.origin.parent.absolute()
+    if wanted.listed:
+        listed.write_text("\n".join(_anchored(each, home) for each in wanted.listed), encoding="utf-8")
+    return listed
+
+
+def _anchored(line: str, home: Path) -> str:
+    """uv looks for an included file beside the list, which is temporary."""
+    included = re.fullmatch(r"(-r|-c|--requirement|--constraint)[\s=]*(?:file:)?([^:]+)", line)
+    return f"{included[1]} {(home / included[2]).as_uri()}" if included else line
+
+
+def _series_for(wanted: Requirements) -> str:
+    for series in _SERIES:
+        if targets.fits(series, wanted.python):
+            return series
+    what = f"{wanted.origin} requires Python {wanted.python}, which no node has"
+    raise FailedPrecondition(what, reason="BuildFailed", remedy="correct it, or name a version: --with python=3.X")
+
+
+def _series_with_wheels(
+    wanted: Requirements, failures: Iterable[tuple[targets.Target, FailedPrecondition]], note: Callable[[str], None]
+) -> str:
+    """Returns another series of Python for which the packages can be installed, or nothing.
+
+    Each series is tried, because uv names the versions that have wheels only for a package without a source archive.
+    """
+    for target, failure in failures:
+        compiled = installation.needing_wheels(failure)
+        if not compiled or wanted.origin is None or not programs.supports(target.python):
+            continue
+        note(f"looking for a Python for which {', '.join(sorted(compiled))} has a wheel")
+        for series in _SERIES:
+            if series == target.python.series or not targets.fits(series, wanted.python):
+                continue
+            with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
+                try:
+                    installation.install(
+                        _list_file(wanted, Path(scratch)),
+                        Path(scratch, "packages"),
+                        target.python._replace(version=series),
+                        directory=wanted.origin.parent,
+                        on_build=lambda _: None,
+                        never_built=compiled,
+                    )
+                except FailedPrecondition as error:
+                    compiled |= installation.needing_wheels(error)
+                else:
+                    return series
+    return ""
+
+
+def archive(directory: Path) -> Iterator[bytes]:
+    """Yields a tar archive of installed packages, compressed with gzip. Every file may be run, because Windows does not
+    record which are programs, and none may be written."""
+    deflater = zlib.compressobj(1, wbits=31)
+    for path in sorted(filter(Path.is_file, directory.rglob("*"))):
+        with path.open("rb") as file:
+            name, status = path.relative_to(directory).as_posix(), os.fstat(file.fileno())
+            entry = tarstream.Entry(name, tarstream.Kind.FILE, 0o555, status.st_size, _MTIME_S)
+            yield deflater.compress(tarstream.header(entry))
+            while data := file.read(artifacts.PART_BYTES):
+                yield deflater.compress(data)
+            yield deflater.compress(tarstream.padding(status.st_size))
+    yield deflater.compress(tarstream.END) + deflater.flush()

@@ -1,0 +1,78 @@
+"""Names the next step after items have failed for lack of a program or a Python package. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from cloudless.batch.core import batches
+from cloudless.batch.model import MapOptions, MapResult
+
+_RESULTS_MAX: Final = 100
+_NAME: Final = r"([A-Za-z0-9][\w.+-]*)"
+_NOT_FOUND: Final = re.compile(
+    rf"(?: \d+|exec|sh): {_NAME}: (?:command )?not found$"  # a shell
+    rf"|env: \W?{_NAME}\W?: No such file"  # the first line of a script
+    rf"|raise child_exception_type.*\n\s*FileNotFoundError: .*: '{_NAME}'$",  # Python's subprocess
+    re.MULTILINE,
+)
+_NO_LIBRARY: Final = re.compile(r"([\w.+-]+): cannot open shared object file")
+_NO_MODULE: Final = re.compile(r"No module named '?(\w*)")
+# The packages of conda-forge and PyPI whose names differ from those of their programs and modules.
+_PROGRAMS: Final = {
+    "imagemagick": "convert magick mogrify identify montage composite",
+    "poppler": "pdftotext pdftoppm pdfinfo pdfimages pdftocairo pdftohtml pdfunite pdfseparate",
+    "ffmpeg": "ffprobe",
+    "ghostscript": "gs ps2pdf",
+    "gdal": "gdalinfo gdal_translate gdalwarp gdaldem ogr2ogr ogrinfo",
+    "graphviz": "dot",
+    "libjpeg-turbo": "cjpeg djpeg jpegtran",
+    "libwebp": "cwebp dwebp",
+    "libflac": "flac metaflac",
+    "nodejs": "node",
+    "openjdk": "java",
+    "r-base": "R Rscript",
+    "ripgrep": "rg",
+    "sox": "soxi",
+    "sqlite": "sqlite3",
+    "python": "python3",
+    **{f"bioconda::{name}": name for name in ("samtools", "bcftools", "bwa", "seqkit", "seqtk", "fastqc", "minimap2")},
+}
+_MODULES: Final = {
+    "PIL": "pillow",
+    "cv2": "opencv-python-headless",
+    "yaml": "pyyaml",
+    "sklearn": "scikit-learn",
+    "skimage": "scikit-image",
+    "bs4": "beautifulsoup4",
+    "fitz": "pymupdf",
+    "Bio": "biopython",
+}
+
+
+def programs_in(output: str) -> list[str]:
+    """Returns the programs that an item's error output reports as not found."""
+    return ["".join(filter(None, each.groups())) for each in _NOT_FOUND.finditer(output)]
+
+
+def hint(failed: Sequence[MapResult], options: MapOptions) -> str:
+    """Returns the next step if items have failed for lack of a program or a package, and otherwise nothing."""
+    output = "\n".join(line for each in failed[:_RESULTS_MAX] for line in (*each.last_lines, each.error))
+    if found := _NO_LIBRARY.search(output):
+        return f"items lack the library {found[1]}; name an image that has it, or take its program with --with"
+    if program := next(iter(programs_in(output)), ""):
+        package = next((name for name, programs in _PROGRAMS.items() if program in programs.split()), program)
+        if package in options.programs and options.image:
+            return f"{program} does not start in {options.image}; programs of --with need an image with glibc"
+        if package in options.programs:
+            return f"the package {package} has no program {program}; name the one that has it with --with"
+        return f"items lack the program {program}; --with {package} sends it along, or name an image that has it"
+    if any(each.code == batches.COMMAND_NOT_FOUND for each in failed):
+        return "items lack a program; --with NAME sends it along from conda-forge, or name an image that has it"
+    if found := _NO_MODULE.search(output):
+        where = "give the image's version with --python" if options.image else "send your own modules with --include"
+        package = _MODULES.get(found[1], f"the package of {found[1] or 'the module'}")
+        files = "a requirements.txt, or name your pyproject.toml or environment.yml with -r"
+        return f"list {package} in {files}; {where}"
+    return ""

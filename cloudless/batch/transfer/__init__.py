@@ -1,0 +1,1 @@
+"""Moves files between the client of a batch and its nodes, directly or through the coordinators."""

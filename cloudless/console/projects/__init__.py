@@ -1,0 +1,1 @@
+"""Lets the console read, compare, plan and apply the files of projects and apps."""

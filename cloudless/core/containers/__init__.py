@@ -1,0 +1,1 @@
+"""Derives facts about containers from a workload spec: their sources, files, ports and runtimes."""

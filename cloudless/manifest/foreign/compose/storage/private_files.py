@@ -1,0 +1,60 @@
+"""The files that a mounted directory brings along, although they are not meant for its readers: the project's
+variables and secrets, and git's history, whose `config` may hold a token."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from cloudless.manifest.foreign.compose.origins import scope_of
+from cloudless.manifest.foreign.compose.project import Project
+from cloudless.manifest.foreign.compose.storage.mounts import Mount, Mounter
+from cloudless.manifest.foreign.compose.storage.uploads import File
+from cloudless.manifest.foreign.compose.values import as_list, at_of
+from cloudless.manifest.foreign.reading import Reader
+from cloudless.wording import listed
+from cloudless.yamlfile.loader import Mapping, Node, Scalar
+
+REASON: Final = "PrivateFilesMounted"
+
+
+def note(service: Reader, project: Project) -> None:
+    """Call for every service before any is converted, because services share their uploads."""
+    for node in _named(service, project):
+        if isinstance(node, Scalar) and project.workstation is not None:
+            project.private.add(project.workstation.resolve(node.text, scope_of(at_of(node)).directory))
+
+
+def _named(service: Reader, project: Project) -> Iterator[Node | None]:
+    own, secrets = service.node.items if service.node is not None else {}, project.sections.get("secrets")
+    for entry in as_list(own.get("env_file")):
+        yield entry.items.get("path") if isinstance(entry, Mapping) else entry
+    for entry in as_list(own.get("secrets")):
+        name = entry.items.get("source") if isinstance(entry, Mapping) else entry
+        secret = secrets.items.get(name.text) if isinstance(secrets, Mapping) and isinstance(name, Scalar) else None
+        yield secret.items.get("file") if isinstance(secret, Mapping) else None
+
+
+def as_secrets(project: Project, directory: Path, files: list[File]) -> list[File]:
+    """Viewers can read a config map."""
+    return [replace(each, is_secret=True) if directory / each.path in project.private else each for each in files]
+
+
+def warn(mounter: Mounter, mount: Mount, project: Project, directory: Path) -> None:
+    """They are not left out, because programs such as Laravel and Hugo read them there."""
+    assert project.workstation is not None
+    below = sorted(each for each in project.private if directory in each.parents)
+    present = [each for each in below if project.workstation.is_entry(each)]
+    if withheld := [each for each in below if each not in present and project.workstation.is_file(each)]:
+        name = withheld[0].relative_to(directory).as_posix()
+        remedy = f"if the service reads them there, also mount ./{project.shown(withheld[0])} at {mount.target}/{name}"
+        remedy += "" if mount.read_only else f"; if release 0.2 deployed it, delete the {name} that it left there"
+        mounter.warn(mount.at, f"the app's variables are not copied to {mount.target}", remedy, reason=REASON)
+    if project.workstation.is_entry(directory / ".git/HEAD"):
+        present.append(directory / ".git")
+    if present:
+        what = f"{mount.target} includes {listed([project.shown(each) for each in present], 5)}"
+        remedy = "if the service serves this directory, mount only the public files"
+        mounter.warn(mount.at, f"{what}, which may hold secrets", remedy, reason=REASON)

@@ -1,0 +1,1 @@
+"""Accepts the connections of the API and of enrolment, and bounds what they can cost. Start at `server`."""

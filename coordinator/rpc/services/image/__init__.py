@@ -1,0 +1,1 @@
+"""Implements ImageService, and tracks the images that nodes must fetch or keep."""

@@ -1,0 +1,257 @@
+"""ImageService: imports, lists, pulls and prunes the images on a node."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+import structlog
+
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import session_pb2
+from cloudless.coordinator.access.core.policy.images import ImageName, image_name
+from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
+from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.fsm.apply import imports
+from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, required
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.collection import NODES
+from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
+from cloudless.coordinator.rpc.services.channels import (
+    frames,
+    start_message,
+    uploading,
+)
+from cloudless.coordinator.rpc.services.image.held_images import holders_of
+from cloudless.coordinator.rpc.services.image.imported_images import ArchiveSummary
+from cloudless.coordinator.rpc.streams import GrpcMessageStream
+from cloudless.coordinator.sessions.channels import Channel
+from cloudless.core.rules.image import BUILT_REGISTRY, references_of
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted
+
+PROGRESS_BYTES: Final = 4 * 2**20
+IMAGES_MAX: Final = 5000  # maximum images in one node's response
+_NAMED_MAX: Final = 5
+
+ImportStream = GrpcMessageStream[pb.ImportImageResponse, pb.ImportImageRequest]
+
+log = structlog.get_logger(__name__)
+
+
+class Images(BaseHandlers):
+    async def ImportImage(self, stream: ImportStream, context: Any) -> None:
+        start = await start_message(stream, "ImportImage")
+        node = listing.exact(NODES, self._backend.state, required(start.node_id, "node_id"))
+        backend = self._backend
+        before = await _listed(backend, node.id)  # the archive's names are known only afterwards
+
+        summary = ArchiveSummary(start.reference)
+
+        async def conclude(images: Sequence[session_pb2.ImageInfo]) -> dict[str, Any]:
+            if schema_of_all(backend.state) >= imports.SCHEMA:
+                for record in summary.records(node.device.arch, before=before, imported=images):
+                    await backend.store.propose(record, actor=current().caller.actor)
+            return {"warnings": await _replacement_warnings(backend, node.id, before, images)}
+
+        await import_image(
+            backend, stream, node.id, start.reference, pb.ImportImageResponse, more=conclude, see=summary.feed
+        )
+
+    async def ListImages(self, request: pb.ListImagesRequest, context: Any) -> pb.ListImagesResponse:
+        node = listing.by_prefix(NODES, self._backend.state, required(request.node_id, "node_id"))
+        images = await _listed(self._backend, node.id)
+        images.sort(key=lambda image: (image.reference, image.digest))
+        return pb.ListImagesResponse(images=images)
+
+    async def PullImage(self, request: pb.PullImageRequest, context: Any) -> AsyncIterator[pb.PullImageResponse]:
+        node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))
+        opening = session_pb2.OpenChannel(
+            pull_image=session_pb2.PullImageOpen(reference=required(request.image, "image"))
+        )
+        async with await self._backend.hub.open_channel(node.id, opening) as channel:
+            async for frame in frames(channel):
+                kind = frame.WhichOneof("frame")
+                if kind == "pulling":
+                    yield pb.PullImageResponse(progress=frame.pulling)
+                elif kind == "image":
+                    log.info(
+                        "image.pulled",
+                        caller=current().caller.actor,
+                        node=node.id,
+                        image=frame.image.reference,
+                        digest=frame.image.digest,
+                    )
+                    yield pb.PullImageResponse(image=frame.image)
+
+    async def PruneImages(self, request: pb.PruneImagesRequest, context: Any) -> pb.PruneImagesResponse:
+        if request.unused_for_ms < 0:
+            raise InvalidArgument("unused_for_ms must not be negative", reason="BadPruneRequest")
+        node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))
+        if node.device.spec_schema < REVISIONS_SCHEMA and not request.force:
+            await _refuse_loss(self._backend, node.id, request.unused_for_ms)
+        opening = session_pb2.OpenChannel(prune_images=session_pb2.PruneImagesOpen(unused_for_ms=request.unused_for_ms))
+        async with await self._backend.hub.open_channel(node.id, opening) as channel:
+            images = await _images(channel)
+        names = [image.reference for image in images]
+        log.info("image.pruned", caller=current().caller.actor, node=node.id, images=names)
+        return pb.PruneImagesResponse(images=images)
+
+
+async def _listed(backend: Backend, node_id: str) -> list[session_pb2.ImageInfo]:
+    opening = session_pb2.OpenChannel(list_images=session_pb2.ListImagesOpen())
+    async with await backend.hub.open_channel(node_id, opening) as channel:
+        return await _images(channel)
+
+
+def _name(image: session_pb2.ImageInfo) -> ImageName:
+    """With its tag, if it has one, and its digest."""
+    name = image_name(image.reference)
+    return dataclasses.replace(name, digest=name.digest or image.digest)
+
+
+def _some(names: Sequence[str]) -> str:
+    return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if names[_NAMED_MAX:] else "")
+
+
+async def _replacement_warnings(
+    backend: Backend, node_id: str, before: Sequence[session_pb2.ImageInfo], imported: Sequence[session_pb2.ImageInfo]
+) -> list[str]:
+    """A revision records no digest of an imported image, because archives for different platforms share none."""
+    new = {image_name(each.reference): each for each in imported}
+    old = {image_name(each.reference): each.digest for each in before}
+    replaced = {name: old[name] for name, each in new.items() if old.get(name, each.digest) != each.digest}
+    holders = await asyncio.to_thread(holders_of, backend.state, replaced) if replaced else {}
+    kept = set[str]()
+    with suppress(CloudlessError):  # the import has succeeded
+        kept = {each.digest for each in await _listed(backend, node_id)} if holders else kept
+    warnings = []
+    for name, users in holders.items():
+        reference, digest = new[name].reference, replaced[name]
+        by_digest = f"{reference.removesuffix(f':{name.tag}')}@{digest}"
+        warnings.append(
+            f"{reference} is now another image, which each start or rollback of {_some(users)} gets"
+            + (f"; until it is pruned, the previous one stays as {by_digest}" if digest in kept else "")
+            + "; give each version its own tag"
+        )
+    return warnings
+
+
+async def _refuse_loss(backend: Backend, node_id: str, unused_for_ms: int) -> None:
+    """For an agent that knows no holds. Raises FailedPrecondition (HeldImagesAtStake)."""
+    state, now_ms = backend.state, backend.clock.now_ms()
+    specs = filter(None, map(state.spec_of, state.replicas_on(node_id)))
+    assigned = {image_name(name) for spec in specs for name in references_of(spec)}
+    assigned_digests = {each.digest for each in assigned if each.digest}
+    unused = {
+        _name(each): each.reference
+        for each in await _listed(backend, node_id)
+        if not (each.pinned or image_name(each.reference) in assigned or each.digest in assigned_digests)
+        and not now_ms - unused_for_ms < each.used_at_ms <= now_ms
+    }
+    held = sorted(unused[each] for each in await asyncio.to_thread(holders_of, state, unused))
+    if lost := [each for each in held if not await _was_pulled(backend, node_id, each)]:
+        raise FailedPrecondition(
+            f"the agent of node {node_id} is too old to keep {_some(lost)}, which a revision or a workflow names and "
+            "no registry may have; nothing was removed",
+            reason="HeldImagesAtStake",
+            remedy="upgrade the agent, choose a longer --unused-for, or add --force",
+        )
+
+
+async def _was_pulled(backend: Backend, node_id: str, reference: str) -> bool:
+    """A node resolves an imported image to no digest. A built one comes only from other nodes, which may leave."""
+    opening = session_pb2.OpenChannel(resolve_image=session_pb2.ResolveImageOpen(reference=reference, cached=True))
+    if not reference.startswith(f"{BUILT_REGISTRY}/"):
+        with suppress(CloudlessError):
+            async with await backend.hub.open_channel(node_id, opening) as channel:
+                return any(each.digest for each in await _images(channel))
+    return False
+
+
+async def import_image(
+    backend: Backend,
+    stream: Any,
+    node_id: str,
+    reference: str,
+    response: Any,
+    *,
+    more: Callable[[Sequence[session_pb2.ImageInfo]], Awaitable[dict[str, Any]]] | None = None,
+    see: Callable[[bytes], None] = lambda data: None,
+) -> None:
+    """Forwards the rest of a stream of `data` and `end` to a node. `response` is the class of its responses, and `more`
+    gives further fields of the last one. `see` gets the data too."""
+    opening = session_pb2.OpenChannel(import_image=session_pb2.ImportOpen(reference=reference))
+    upload = _Upload(stream, response, see)
+    async with await backend.hub.open_channel(node_id, opening) as channel, uploading(upload.run(channel)):
+        images = await _images(channel)
+    log.info(
+        "image.imported",
+        caller=current().caller.actor,
+        node=node_id,
+        images=[image.reference for image in images],
+        bytes=upload.received_bytes,
+    )
+    fields = await more(images) if more else {}
+    await stream.send(response(received_bytes=upload.received_bytes, images=images, **fields))
+
+
+class _Upload:
+    """Forwards the client's archive to the node, with a progress message every few megabytes."""
+
+    def __init__(self, stream: ImportStream, response: Any, see: Callable[[bytes], None]) -> None:
+        self._stream, self._response, self._see = stream, response, see
+        self.received_bytes = 0
+
+    async def run(self, channel: Channel) -> None:
+        try:
+            await self._forward(channel)
+        except CloudlessError:
+            await channel.close()  # the node discards the partial archive
+            raise
+
+    async def _forward(self, channel: Channel) -> None:
+        reported_bytes = 0
+        async for message in self._stream:
+            kind = message.WhichOneof("message")
+            if kind == "end":
+                await channel.send(session_pb2.ChannelResponse(data_end=True))
+                return
+            if kind != "data":
+                raise InvalidArgument("after `start`, ImportImage takes `data` and `end`", reason="BadImportMessage")
+            await channel.send(session_pb2.ChannelResponse(data=message.data))
+            self._see(message.data)
+            self.received_bytes += len(message.data)
+            if self.received_bytes - reported_bytes >= PROGRESS_BYTES:
+                reported_bytes = self.received_bytes
+                await self._stream.send(self._response(received_bytes=reported_bytes))
+        raise InvalidArgument("the archive ended without `end`", reason="ArchiveIncomplete")
+
+
+async def _images(channel: Channel) -> list[session_pb2.ImageInfo]:
+    """Collects the images that the node reports until it ends the channel. Raises the node's error, if any."""
+    images: list[session_pb2.ImageInfo] = []
+    async for frame in frames(channel):
+        if frame.WhichOneof("frame") == "image":
+            if len(images) == IMAGES_MAX:
+                raise ResourceExhausted(
+                    f"node {channel.node_id} reports more than {IMAGES_MAX} images", reason="TooManyImages"
+                )
+            images.append(frame.image)
+    return images
+
+
+SERVICER: Final = Servicer(
+    pb.DESCRIPTOR.services_by_name["ImageService"],
+    Images,
+    (
+        Method("ImportImage", CLUSTER_OPERATOR, READ, None, audit=Audit.CALLS),
+        Method("ListImages", CLUSTER_VIEWER, READ, "GET /v1/nodes/{node_id}/images"),
+        Method("PullImage", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{node_id}/images:pull", audit=Audit.CALLS),
+        Method("PruneImages", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{node_id}/images:prune", audit=Audit.CALLS),
+    ),
+)

@@ -1,0 +1,1 @@
+"""Implements WorkloadService, which `workload_service` assembles from the other modules."""

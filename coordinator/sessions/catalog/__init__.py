@@ -1,0 +1,1 @@
+"""Maintains the service catalog, and tracks which part of it each session was sent."""

@@ -1,0 +1,226 @@
+"""Chooses the node for the new copies of a transfer: one with space for them all and room for all their replicas,
+which the placement rules of all their users permit."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from cloudless.config import SchedulerConfig
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.demand import copy_bytes, lacking_bytes
+from cloudless.coordinator.volumes.core.inventory import (
+    can_give_way,
+    free_bytes,
+    lent_bytes,
+    pinning,
+    takes_snapshots,
+    volumes_on,
+)
+from cloudless.coordinator.volumes.core.protection import has_default_standby
+from cloudless.coordinator.volumes.core.snapshots import origin_of
+from cloudless.coordinator.volumes.core.standbys import is_standby, room_bytes, standby_on, standbys_of, takes_sync
+from cloudless.coordinator.volumes.core.table import TABLE
+from cloudless.coordinator.volumes.core.transfers import consumers, is_target
+from cloudless.coordinator.volumes.snapshots import key_holders, mounts
+from cloudless.coordinator.volumes.snapshots.copies import default_standbys
+from cloudless.coordinator.volumes.snapshots.copies.rules import Members, attached
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.coordinator.workloads.core.scheduler.nominations import CLAIMED
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
+from cloudless.coordinator.workloads.core.scheduler.relations import selects
+from cloudless.coordinator.workloads.core.scheduler.volumes import instability
+from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
+from cloudless.core.model import Node, NodeState, WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Affinity
+from cloudless.core.syntax.label_matching import replica_labels
+from cloudless.core.syntax.quantity import format_bytes
+from cloudless.resources.volume.model import PersistentVolume
+
+_WEIGHTS: Final = weights_of(SchedulerConfig())  # only the boards' filters are used
+_CAUSES_MAX: Final = 4
+_TRANSIENT: Final = ("pressure", "host_ports", "gpus", "spread", CLAIMED)  # filters about the replicas of the moment
+
+
+class Target(NamedTuple):
+    node_id: str  # empty: there is none
+    obstacle: str = ""
+
+
+def choose(
+    state: State,
+    members: Members,
+    *,
+    among: Iterable[str],
+    prefer: Sequence[str] = (),
+    avoid: str = "",
+    source: str = "",
+    reusing: bool = False,
+) -> Target:
+    """The best of these nodes: a preferred one, else the most stable with the most space. `avoid` comes last.
+    `source` is a snapshot that fills the new copy, and may be of another volume. `reusing`: a standby would
+    become the new copy, so its space counts as free."""
+
+    def rank(node: Node) -> tuple[bool, bool, int, int, str]:
+        return node.id not in prefer, node.id == avoid, instability(node), -free_bytes(state, node), node.id
+
+    namespace = members[0].metadata.namespace
+    origin = origin_of(state, namespace, source)
+    fit = TargetRequirements(state, members)
+
+    def obstacle(node: Node) -> str:
+        why = fit.space_obstacle(node, reusing=reusing) or fit.replica_obstacle(node)
+        return why or (key_holders.obstacle(state, node, namespace, origin) if origin else "")
+
+    return _first(sorted((state.nodes[each] for each in among), key=rank), obstacle)
+
+
+def choose_standby(
+    state: State, volume: PersistentVolume, group: Members, *, among: Iterable[str], prefer: str
+) -> Target:
+    """A standby protects the data even on a node that has no capacity for the replicas, so such a node comes last.
+    `group` are the volumes with a standby that are used together with this one, and itself."""
+    alone, together = TargetRequirements(state, [volume]), TargetRequirements(state, group)
+    present = {copy.status.node_id for each in group for copy in standbys_of(state, each)}
+
+    def obstacle(node: Node) -> str:
+        if why := alone.space_obstacle(node) or key_holders.obstacle(state, node, *TABLE.key(volume)):
+            return why
+        if node.draining or node.cordoned:
+            return "it is draining" if node.draining else "it is cordoned"
+        if not takes_sync(node):
+            return "its agent cannot keep a standby"
+        return default_standbys.node_obstacle(state, volume, node) if has_default_standby(state, volume) else ""
+
+    def rank(node: Node) -> tuple[bool, bool, bool, bool, int, int, str]:
+        failing = any(each.status.failed_at_ms for each in volumes_on(state, node.id))
+        cramped = bool(together.space_obstacle(node, reusing=True) or together.replica_obstacle(node))
+        room = room_bytes(state, volume, node)
+        return node.id != prefer, failing, cramped, node.id not in present, instability(node), -room, node.id
+
+    return _first(sorted((state.nodes[each] for each in among), key=rank), obstacle)
+
+
+def _first(nodes: Iterable[Node], obstacle: Callable[[Node], str]) -> Target:
+    causes: dict[str, list[str]] = {}
+    for node in nodes:
+        if not (why := obstacle(node)):
+            return Target(node.id)
+        causes.setdefault(why, []).append(node.id)
+    named = [f"{ids[0]}{f' and {len(ids) - 1} more' if ids[1:] else ''}: {why}" for why, ids in causes.items()]
+    return Target("", f"no node fits ({'; '.join(named[:_CAUSES_MAX])})" if named else "there is no other node")
+
+
+class TargetRequirements:
+    """What the volumes of one transfer and their replicas require of a node."""
+
+    def __init__(self, state: State, members: Members) -> None:
+        self._state, self._members = state, members
+        self._users = list(_users(state, members))
+        names, namespace = [each.metadata.name for each in members], members[0].metadata.namespace
+        self._everyone = {each.metadata.name: each for name in names for each in mounts.users(state, namespace, name)}
+        self._boards: dict[str, Planner] = {}
+
+    def space_obstacle(self, node: Node, *, reusing: bool = False) -> str:
+        size_bytes, owner = 0, node.device.owner
+        for each in self._members:
+            standby = standby_on(self._state, each, node.id) if reusing and takes_sync(node) else None
+            size_bytes += lacking_bytes(each, standby) if standby else copy_bytes(self._state, each, node)
+            if standby is not None and can_give_way(self._state, standby):  # so its space has counted as free
+                size_bytes += standby.status.size_bytes
+        if node.state is not NodeState.READY:
+            return f"it is {node.state}"
+        if not lent_bytes(node):
+            return "it lends no disk space for volumes"
+        if not takes_snapshots(node):
+            return "its agent cannot restore snapshots"
+        if owner is not None and owner.namespaces and self._members[0].metadata.namespace not in owner.namespaces:
+            return "its owner does not allow the namespace"
+        if free_bytes(self._state, node) < size_bytes:
+            return f"less than {format_bytes(size_bytes)} of its lent disk space is free"
+        return ""
+
+    def replica_obstacle(self, node: Node) -> str:
+        if all(each.status.node_id == node.id for each in self._members):
+            return ""  # a restore: the replicas belong there already
+        if node.draining or node.cordoned:
+            return "it is draining" if node.draining else "it is cordoned"
+        for record, _ in self._users:
+            if not (board := self._board(record)).admits(node.id):
+                why = board.place_on(node.id).summary.removeprefix("cannot run on its node: ")
+                return f"workload {record.metadata.name} cannot run there: {why}"
+        running = {record.metadata.name for record, _ in self._users}
+        for name, record in self._everyone.items():
+            if name not in running and (why := self._idle_obstacle(record, node)):
+                return f"{mounts.title(record)} could not run there: {why}"
+        for each in self._members:
+            if why := key_holders.obstacle(self._state, node, *TABLE.key(each)):
+                return why
+        everyone = (*self._users, *self._other_arrivals(node))
+        asked = (resources.fragment_of(record.spec) for record, count in everyone for _ in range(count))
+        used = resources.plus(self._state.reserved.get(node.id, resources.NOTHING), resources.total(asked))
+        if over := resources.exceeded(used, node.device.capacity):
+            return f"insufficient {over[0].partition('_')[0]} for all replicas"
+        ports = Counter(port for record, _ in everyone for port in resources.host_ports_of(record.spec))
+        return "the replicas need the same host port" if any(count > 1 for count in ports.values()) else ""
+
+    def _idle_obstacle(self, record: WorkloadRecord, node: Node) -> str:
+        """The rules of a user without replicas apply, but it needs no capacity now."""
+        board = self._board(record)
+        for verdict in board.verdicts.at(row := board.table.index[node.id]):
+            unmet_everywhere = verdict.name == "affinity" and verdict.codes.all()  # its peers do not run either
+            if verdict.room is None and verdict.name not in _TRANSIENT and not unmet_everywhere:
+                return verdict.reasons[int(verdict.codes[row]) - 1]
+        return ""
+
+    def _moves_together(self, record: WorkloadRecord, term: Affinity) -> bool:
+        return any(
+            selects(term, owner=record.metadata.name, name=name, labels=replica_labels(other.metadata, other.spec))
+            for name, other in self._everyone.items()
+            if name != record.metadata.name
+        )
+
+    def _board(self, record: WorkloadRecord) -> Planner:
+        """Without the persistent volumes, which would pin the workload to their present node, and without an
+        affinity to other users of the volumes, which move with it."""
+        if record.metadata.name not in self._boards:
+            names = {each.persistent.name for each in record.spec.volumes if each.persistent}
+            shares = names - pinning(self._state, record.metadata.namespace, names)
+            free = (each for each in record.spec.volumes if not each.persistent or each.persistent.name in shares)
+            spec = replace(record.spec, volumes=tuple(free))
+            affinity = tuple(term for term in spec.placement.affinity if not self._moves_together(record, term))
+            spec = replace(spec, placement=replace(spec.placement, affinity=affinity))
+            going = {each.id for each in attached(self._state, self._members)}
+            self._boards[record.metadata.name] = Planner(
+                self._state, replace(record, spec=spec), weights=_WEIGHTS, usage={}, now_ms=0, ignoring=going
+            )
+        return self._boards[record.metadata.name]
+
+    def _other_arrivals(self, node: Node) -> Iterator[tuple[WorkloadRecord, int]]:
+        """The users of other transfers to the node, for which nothing is reserved yet."""
+        volumes, ours = self._state.table(PersistentVolume), {id(each) for each in self._members}
+        coming: dict[tuple[str, str], list[PersistentVolume]] = {}
+        for copy in volumes_on(self._state, node.id):
+            volume = None if copy.deleting else volumes.get((copy.metadata.namespace, copy.status.copy_of))
+            if volume is None or (is_standby(copy) and not is_target(volume, copy)):
+                continue
+            if id(volume) not in ours and volume.status.node_id != node.id:
+                coming.setdefault((volume.metadata.namespace, volume.status.node_id), []).append(volume)
+        for members in coming.values():
+            yield from _users(self._state, members)
+
+
+def _users(state: State, members: Members) -> Iterator[tuple[WorkloadRecord, int]]:
+    """The workloads that want replicas on these volumes, and how many."""
+    names, counts = {each.metadata.name for each in members}, Counter[str]()
+    namespace = members[0].metadata.namespace
+    for record, ordinal, used in consumers(state, namespace, members[0].status.node_id):
+        spec = record.spec
+        if used & names and ordinal is None:
+            counts[record.metadata.name] = 1 if spec.type in RUN_TYPES else spec.replicas
+        elif used & names and ordinal is not None and spec.ordinals is not None:
+            counts[record.metadata.name] += 0 <= ordinal - spec.ordinals.start < spec.replicas
+    return ((state.workloads[namespace, name], count) for name, count in counts.items() if count)

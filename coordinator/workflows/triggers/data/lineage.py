@@ -1,0 +1,86 @@
+"""The graph of datasets: a step that reads one and writes another is an edge. It shows the current versions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from msgspec.structs import asdict
+
+from cloudless.api.v1 import lineage_pb2 as pb
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.triggers import records
+from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.coordinator.workflows.triggers.data import datasets
+from cloudless.coordinator.workflows.triggers.declarations import declared
+from cloudless.workflow.engine.model.graph import Node
+
+EDGES_MAX: Final = 1000  # in each direction
+STEPS_MAX: Final = 100  # readers of a dataset in a response, and writers
+
+
+class Lineage:
+    """Only the workflows of `visible` namespaces exist here, so no path leads through a hidden one."""
+
+    def __init__(self, state: State, catalog: Catalog, visible: Callable[[str], bool]) -> None:
+        self._state, self._catalog, self._visible = state, catalog, visible
+
+    def names(self) -> list[str]:
+        return sorted(name for name in self._catalog.datasets if self.knows(name))
+
+    def knows(self, dataset: str) -> bool:
+        return any(self._visible(namespace) for namespace, _ in self._catalog.datasets.get(dataset, ()))
+
+    def _workflows(self, dataset: str) -> list[WorkflowVersion]:
+        keys = sorted(key for key in self._catalog.datasets.get(dataset, ()) if self._visible(key[0]))
+        return [each for key in keys if (each := current_version(self._state, *key)) is not None]
+
+    def writers(self, dataset: str) -> list[WorkflowVersion]:
+        return [each for each in self._workflows(dataset) if dataset in declared(each).writers]
+
+    def _steps(self, dataset: str, *, writing: bool) -> Iterator[tuple[pb.DatasetStep, Node]]:
+        for version in self._workflows(dataset):
+            declarations = declared(version)
+            for node in (declarations.writers if writing else declarations.readers).get(dataset, ()):
+                yield pb.DatasetStep(namespace=version.namespace, workflow=version.name, step=node.id), node
+
+    def dataset(self, name: str) -> pb.Dataset:
+        state, versions = self._state, self._workflows(name)
+        keys = [(each.namespace, each.name) for each in versions]
+        write, failure = (datasets.last(state, kind, name, keys) for kind in (records.WRITE, records.FAILURE))
+        if write and failure and failure[1].time_ms < write[1].time_ms:
+            failure = None
+        limits = (graph_of(each).definition.freshness.get(name) for each in versions)
+        return pb.Dataset(
+            name=name,
+            writers=[step for step, _ in self._steps(name, writing=True)][:STEPS_MAX],
+            readers=[step for step, _ in self._steps(name, writing=False)][:STEPS_MAX],
+            last_write=_write(*write) if write else None,
+            last_failure=_write(*failure) if failure else None,
+            freshness_ms=min(filter(None, limits), default=0),
+            stale=any(records.data_of(state, each, records.STALE, name) for each in versions),
+        )
+
+    def edges(self, start: str, *, upstream: bool, depth_max: int) -> Iterator[pb.LineageEdge]:
+        """Nearest first. Each dataset is followed once, so a cycle ends."""
+        seen, level, depth = {start}, [start], 0
+        while level and (depth < depth_max or not depth_max):
+            depth += 1
+            reached: list[str] = []
+            for near in level:
+                for step, node in self._steps(near, writing=upstream):
+                    for far in dict.fromkeys(node.reads if upstream else node.writes) or ("",):
+                        source, target = (far, near) if upstream else (near, far)
+                        yield pb.LineageEdge(source=source, target=target, step=step, depth=depth)
+                        if far and far not in seen:
+                            seen.add(far)
+                            reached.append(far)
+            level = reached
+
+
+def _write(key: Key, write: records.Write) -> pb.DatasetWrite:
+    step = pb.DatasetStep(namespace=key[0], workflow=key[1], step=write.step)
+    return pb.DatasetWrite(**{**asdict(write), "step": step})
