@@ -1,9 +1,13 @@
-"""Field metadata that maps a domain dataclass to the manifest: each field's key and value format."""
+"""Maps the fields of a domain dataclass to the manifest: their keys, value formats and declarations."""
 
 from __future__ import annotations
 
 import dataclasses
-from typing import Any, Final, Literal
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final, Literal
+
+if TYPE_CHECKING:
+    from cloudless.core.declarations.support import Runtimes
 
 Kind = Literal[
     "cpu", "bytes", "bitrate", "duration", "age", "pause", "grace", "timeout", "port", "scalar_string", "mode",
@@ -22,3 +26,26 @@ def quantity(kind: Kind, *, key: str, default: Any = 0) -> Any:
     The dataclass holds the canonical integer: milli-CPUs, bytes, bits per second or milliseconds.
     """
     return dataclasses.field(default=default, metadata={KEY: key, KIND: kind})
+
+
+class Declared:
+    """Declares a field that needs more than a description.
+
+    Stored specs cannot tell 0, "" or [] from an omitted field. `if_empty` says what then applies, for the parser's
+    warning; defaults from `core.rules.defaults` are computed instead. `runtimes` says what each runtime does with it.
+    """
+
+    def __init__(self, description: str, *, if_empty: str = "", runtimes: Runtimes | None = None) -> None:
+        self.description, self.if_empty, self.runtimes = description, if_empty, runtimes
+
+
+Declarations = Mapping[type, Mapping[str, Declared | str]]  # by dataclass and attribute; a string is a description
+
+
+def camel(name: str) -> str:
+    head, *rest = name.split("_")
+    return head + "".join(part.capitalize() for part in rest)
+
+
+def manifest_key(field: dataclasses.Field[Any]) -> str:
+    return field.metadata.get(KEY) or camel(field.name)

@@ -56,7 +56,7 @@ Attributes: TypeAlias = tuple[str | int, ...]  # the path from a spec to one of 
 class EmptyValue(NamedTuple):
     """A value that is stored as if its field had been left out."""
 
-    field: str  # Class.key
+    owner: type  # the dataclass that has the field
     attributes: Attributes
     path: str
     is_number: bool
@@ -122,8 +122,7 @@ class Decoder:
                 if read is not MISSING:
                     values[field.attribute] = read
                 if not (read or read is False or field.optional):
-                    name = f"{cls.__name__}.{field.key}"
-                    self.empty_values.append(EmptyValue(name, (*attributes, field.attribute), here, read == 0))
+                    self.empty_values.append(EmptyValue(cls, (*attributes, field.attribute), here, read == 0))
         if base is None:
             return cls(**values)
         return dataclasses.replace(base, **values)  # type: ignore[type-var]

@@ -16,7 +16,8 @@ from functools import cache
 from typing import Any, Final, Literal, Union
 
 from cloudless import resources
-from cloudless.core.fields import KEY, KIND
+from cloudless.core.fields import KIND, manifest_key
+from cloudless.core.fields import camel as camel  # a released name
 from cloudless.core.nodes.node_spec import NodeSpec
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
@@ -120,11 +121,6 @@ def is_kubernetes(version: str, kind: str) -> bool:
     return kind not in ("", "Workload", "Policy", "Node") and _OF_OTHERS.fullmatch(version) is not None
 
 
-def camel(name: str) -> str:
-    head, *rest = name.split("_")
-    return head + "".join(part.capitalize() for part in rest)
-
-
 def snake(key: str) -> str:
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", key).lower()
 
@@ -135,7 +131,7 @@ def fields(cls: Any) -> tuple[Field, ...]:
     rows = []
     for field in dataclasses.fields(cls):
         hint, optional = _unwrap(hints[field.name])
-        key = field.metadata.get(KEY) or camel(field.name)
+        key = manifest_key(field)
         kind = field.metadata.get(KIND)
         written = _type(hint) if not kind else Type("map", item=Type(kind)) if _is_map(hint) else Type(kind)
         rows.append(Field(key, snake(key), field.name, written, optional))

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, Protocol, Self, TypeVar
 
+from cloudless.core.fields import Declarations
 from cloudless.core.since import LAST_BY_FUNCTION, schema_used
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
@@ -60,9 +61,9 @@ class Document:
     metadata: Metadata
 
     kind: ClassVar[Kind]
-    # For `cloudlessctl explain`: a sentence for each top-level field, and for each attribute of each spec dataclass.
+    # For `cloudlessctl explain`: a sentence for each top-level field, and a declaration for each field of the spec.
     field_docs: ClassVar[Mapping[str, str]]
-    spec_docs: ClassVar[Mapping[Any, Mapping[str, str]]] = {}
+    spec_docs: ClassVar[Declarations] = {}
     validate: ClassVar[Callable[[Metadata, Any], Iterable[Violation]] | None] = None  # of the metadata and the spec
     affects_placement: ClassVar[bool] = False  # if so, `cloudlessctl plan` refuses it instead of skipping it
 

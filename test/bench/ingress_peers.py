@@ -30,7 +30,11 @@ _DEFAULTS = "defaults\n mode http\n timeout connect 5s\n timeout client 1m\n tim
 _GENERATE = """
 import sys
 from pathlib import Path
-from cloudless.agent.ingress import config, endpoints, listeners, processes, routes
+from cloudless.agent.ingress import endpoints, listeners, processes, routes
+try:
+    from cloudless.agent.ingress.configuration import config
+except ImportError:
+    from cloudless.agent.ingress import config
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 here, port, target = sys.argv[1:]
 routing = routes.checked(IngressTable.FromString(sys.stdin.buffer.read()))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.core.containers.runtime_support import refusals
 from cloudless.core.rules.security import merged, reaches_out
 from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.core.translated import image_volumes
@@ -35,36 +36,15 @@ def unsupported(spec: WorkloadSpec) -> str:
 
 def _unsupported(spec: WorkloadSpec) -> Iterator[str]:
     yield reaches_out(spec)
-    asked = {
-        "egress rules": spec.egress is not None,
-        "shareProcessNamespace": spec.share_process_namespace,
-        "persistent volumes": any(each.persistent for each in spec.volumes),
-        "persistent volumes for an image's VOLUMEs": image_volumes.keeps(spec),
-        "host paths": any(each.host_path for each in spec.volumes),
-        "a volume's sizeLimit": any(each.ephemeral and each.ephemeral.size_limit_bytes for each in spec.volumes),
-        "volumes in memory": any(each.ephemeral and each.ephemeral.memory for each in spec.volumes),
-    }
-    yield from (name for name, is_asked in asked.items() if is_asked)
-    ephemeral = {each.name for each in spec.volumes if each.ephemeral}
-    for container in all_containers(spec):
-        context, limits = merged(spec.security_context, container.security_context), container.resources.limits
-        profiles = (context.seccomp_profile, context.app_armor_profile)
-        asked = {
-            "devices": bool(container.devices),
-            "hostPort": any(port.host_port for port in container.ports),
-            "stdin or tty": container.stdin or container.tty,
-            "limits.storage": bool(limits.storage_bytes),
-            "limits.egress": bool(limits.egress_bps),
-            "a runtime class": bool(context.runtime_class_name),
-            "hostUsers: false": context.host_users is False,
-            "sysctls": bool(context.sysctls),
-            "an SELinux label": context.se_linux_options is not None,
-            "a seccomp or AppArmor profile": any(each and each.type not in ("", "Unconfined") for each in profiles),
-            "a subPath of an ephemeral volume": any(
-                each.name in ephemeral and (each.sub_path or each.sub_path_expr) for each in container.volume_mounts
-            ),
-        }
-        yield from (name for name, is_asked in asked.items() if is_asked)
+    contexts = [merged(spec.security_context, container.security_context) for container in all_containers(spec)]
+    for part in (spec, *all_containers(spec), *contexts):
+        yield from (refusal.message for _, refusal in refusals(part, RUNTIME))
+    if image_volumes.keeps(spec):
+        yield "persistent volumes for an image's VOLUMEs"
+    ephemeral = {volume.name for volume in spec.volumes if volume.ephemeral}
+    mounts = (mount for container in all_containers(spec) for mount in container.volume_mounts)
+    if any(mount.name in ephemeral and (mount.sub_path or mount.sub_path_expr) for mount in mounts):
+        yield "a subPath of an ephemeral volume"
 
 
 def needed_features(spec: WorkloadSpec) -> set[str]:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from cloudless.core.containers.runtime_support import runtime_violations
 from cloudless.core.containers.sources import SOURCE_OF_CLASS, Source, sources_of
 from cloudless.core.rules.env import env_violations, text_violations
 from cloudless.core.rules.image import source_violations
@@ -103,17 +104,7 @@ def container_violations(container: Container, path: str) -> Iterator[Violation]
     yield from mounts_violations(container, path)
     yield from _ports(container.ports, f"{path}.ports")
     yield from resource_violations(container.resources, f"{path}.resources")
-    if container.process or container.module:
-        have = "a process" if container.process else "a module"
-        for key, amount in (
-            ("storage", container.resources.limits.storage_bytes),
-            ("egress", container.resources.limits.egress_bps),
-        ):
-            if amount > 0:
-                what = f"{key} cannot be limited for {have}"
-                yield Violation(
-                    f"{path}.resources.limits.{key}", what, f"remove it; use requests.{key} to reserve an amount"
-                )
+    yield from runtime_violations(container, path, [container])
     for key, probe in (
         ("startupProbe", container.startup_probe),
         ("livenessProbe", container.liveness_probe),

@@ -71,9 +71,6 @@ def _path(text: str, path: str, *, example: str) -> Iterator[Violation]:
 
 
 def _devices(container: Container, path: str) -> Iterator[Violation]:
-    if container.process or container.module:
-        have = "a process" if container.process else "a module"
-        yield Violation(path, f"{have} does not support devices", "leave them out, or use only an image")
     yield from at_most(DEVICES_MAX, "devices", container.devices, path)
     targets: set[str] = set()
     for index, device in enumerate(container.devices):

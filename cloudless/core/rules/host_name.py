@@ -22,18 +22,11 @@ SEARCHES_MAX: Final = 32
 OPTIONS_MAX: Final = 32
 
 _OPTION: Final = re.compile(r"[A-Za-z0-9_-]{1,32}(?::[0-9]{1,6})?")
-_FIELDS: Final = {
-    "hostname": "hostname", "subdomain": "subdomain", "domainname": "domainname", "host_aliases": "hostAliases",
-    "dns": "dns",
-}  # fmt: skip
 
 
 def host_name_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     if not (spec.hostname or spec.subdomain or spec.domainname or spec.host_aliases or spec.dns is not None):
         return
-    if any(container.process or container.module for container in spec.containers):
-        for key in (key for field, key in _FIELDS.items() if getattr(spec, field)):
-            yield Violation(f"spec.{key}", f"{key} applies only to containers with an image", "remove it")
     for key, name in (("hostname", spec.hostname), ("domainname", spec.domainname)):
         if name and not is_host_name(name, UTS_LENGTH_MAX):
             remedy = f"use at most {UTS_LENGTH_MAX} letters, digits, -, _ and dots"

@@ -101,19 +101,9 @@ def references_of(spec: WorkloadSpec) -> set[str]:
 
 
 def _module_violations(container: Container, path: str) -> Iterator[Violation]:
-    """A module gets only arguments, an environment and a directory. Fields that need more are rejected."""
     if not is_image_reference(container.module):
         yield Violation(
             f"{path}.module",
             f"{container.module[:80]!r} is not a module reference",
             "write registry/name:tag, or the name given to `cloudlessctl image import FILE.wasm --reference`",
         )
-    if container.ports:
-        yield Violation(f"{path}.ports", "a module has no network", "remove the ports or the module")
-    for key, probe in (
-        ("startupProbe", container.startup_probe),
-        ("livenessProbe", container.liveness_probe),
-        ("readinessProbe", container.readiness_probe),
-    ):
-        if probe is not None:
-            yield Violation(f"{path}.{key}", "a module does not support probes", "remove the probe or the module")

@@ -30,27 +30,20 @@ ULIMITS: Final = (
 )  # fmt: skip
 
 _ACCOUNT: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@$-]{0,63}")
-_IMAGE_REMEDY: Final = "leave it out, or use only an image"
 
 
 def lifecycle_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    without_image = ""
     for position, (path, container) in enumerate(containers_by_path(spec)):
         is_init = position < len(spec.init_containers)
         if container.sidecar and not is_init:
             yield Violation(f"{path}.sidecar", "only an init container can be a sidecar", "move it to initContainers")
         if is_init and not container.sidecar:
             yield from _runs_to_completion(container, path)
-        have = "a process" if container.process else "a module" if container.module else ""
-        without_image = without_image or have
-        yield from _container(container, path, have=have)
+        yield from _container(container, path)
     if spec.security_context is not None:
-        yield from _accounts(spec.security_context, "spec.securityContext", have=without_image)
+        yield from _accounts(spec.security_context, "spec.securityContext")
         if spec.security_context.fs_group is not None:
             yield from bounded(spec.security_context.fs_group, "spec.securityContext.fsGroup", lowest=0, highest=ID_MAX)
-            if without_image:
-                what = f"{without_image} does not support fsGroup"
-                yield Violation("spec.securityContext.fsGroup", what, _IMAGE_REMEDY)
 
 
 def _runs_to_completion(container: Container, path: str) -> Iterator[Violation]:
@@ -67,8 +60,7 @@ def _runs_to_completion(container: Container, path: str) -> Iterator[Violation]:
             yield Violation(f"{path}.{key}", what, "remove it, or set sidecar: true")
 
 
-def _container(container: Container, path: str, *, have: str) -> Iterator[Violation]:
-    """`have` names the container's sources other than an image; empty if it has none."""
+def _container(container: Container, path: str) -> Iterator[Violation]:
     if container.health_check is not None:
         if container.readiness_probe is not None:
             what = "a container has a healthCheck or a readinessProbe, not both"
@@ -81,19 +73,10 @@ def _container(container: Container, path: str, *, have: str) -> Iterator[Violat
         yield Violation(f"{path}.stopSignal", what, "write a name such as SIGINT, or a number from 1 to 64")
     yield from _ulimits(container.ulimits, f"{path}.ulimits")
     if container.security_context is not None:
-        yield from _accounts(container.security_context, f"{path}.securityContext", have=have)
+        yield from _accounts(container.security_context, f"{path}.securityContext")
         if container.security_context.fs_group is not None:
             what = "the containers of a replica share their fsGroup"
             yield Violation(f"{path}.securityContext.fsGroup", what, "set it in spec.securityContext.fsGroup")
-    if have:
-        for key, stated in (
-            ("stopSignal", container.stop_signal),
-            ("stdin", container.stdin),
-            ("tty", container.tty),
-            ("ulimits", container.ulimits),
-        ):
-            if stated:
-                yield Violation(f"{path}.{key}", f"{have} does not support {key}", _IMAGE_REMEDY)
 
 
 def _health_check(check: HealthCheck, path: str) -> Iterator[Violation]:
@@ -137,7 +120,7 @@ def _ulimits(ulimits: Sequence[Ulimit], path: str) -> Iterator[Violation]:
             yield Violation(f"{here}.soft", what, "lower soft or raise hard; -1 is no limit")
 
 
-def _accounts(context: SecurityContext, path: str, *, have: str) -> Iterator[Violation]:
+def _accounts(context: SecurityContext, path: str) -> Iterator[Violation]:
     for key, name, other, number in (
         ("user", context.user, "runAsUser", context.run_as_user),
         ("group", context.group, "runAsGroup", context.run_as_group),
@@ -146,12 +129,8 @@ def _accounts(context: SecurityContext, path: str, *, have: str) -> Iterator[Vio
             yield Violation(f"{path}.{key}", f"{key} and {other} are both set", "remove one of the two")
         if name:
             yield from _account(name, f"{path}.{key}")
-        if name and have:
-            yield Violation(f"{path}.{key}", f"{have} has no image in which to look up a {key}", f"use {other}")
     groups = context.supplemental_groups
     yield from at_most(GROUPS_MAX, "groups", groups, f"{path}.supplementalGroups")
-    if groups and have:
-        yield Violation(f"{path}.supplementalGroups", f"{have} does not support additional groups", _IMAGE_REMEDY)
     for index, name in enumerate(groups):
         yield from _account(name, f"{path}.supplementalGroups[{index}]")
 

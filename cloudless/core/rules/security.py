@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
+from cloudless.core.containers.runtime_support import runtime_violations
 from cloudless.core.spec import (
     Container,
     SecurityContext,
@@ -256,29 +257,8 @@ def confinement_violations(context: SecurityContext, path: str) -> Iterator[Viol
 
 
 def outside_violations(container: Container, context: SecurityContext, path: str) -> Iterator[Violation]:
-    """The settings of the context at `path` that are unsupported for a container that may run as a process or module.
-    Processes and modules have their own confinement, and use the device's kernel settings."""
-    if not (container.process or container.module):
-        return
-    have = "a process" if container.process else "a module"
-    remedy = "leave it out, or use only an image"
-    if context.se_linux_options is not None:
-        yield Violation(f"{path}.seLinuxOptions", f"{have} does not support SELinux options", remedy)
-    if context.sysctls:
-        yield Violation(f"{path}.sysctls", f"{have} does not support sysctls", remedy)
-    if context.privileged:
-        yield Violation(f"{path}.privileged", f"{have} cannot be privileged", remedy)
-    for key, stated in (
-        ("hostNetwork", context.host_network),
-        ("hostPID", context.host_pid),
-        ("hostIPC", context.host_ipc),
-        ("hostUsers", context.host_users is False),
-    ):
-        if stated:
-            yield Violation(f"{path}.{key}", f"{have} does not support namespace options", remedy)
-    for key, profile in (("seccompProfile", context.seccomp_profile), ("appArmorProfile", context.app_armor_profile)):
-        if profile is not None and profile.type in ("Strict", "Localhost"):
-            yield Violation(f"{path}.{key}.type", f"{have} has a fixed profile and cannot use {profile.type}", remedy)
+    """Yields a violation for each setting of `context` that the container's process or module refuses."""
+    return runtime_violations(context, path, [container])
 
 
 def _profile(profile: SecurityProfile, types: tuple[str, ...], path: str) -> Iterator[Violation]:

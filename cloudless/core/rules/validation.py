@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from cloudless.core.containers.runtime_support import runtime_violations
 from cloudless.core.rules.annotation import annotation_violations
 from cloudless.core.rules.container import (
     container_violations,
@@ -27,7 +28,7 @@ from cloudless.core.rules.lease import lease_violations
 from cloudless.core.rules.lifecycle import lifecycle_violations
 from cloudless.core.rules.placement import neighbour_violations
 from cloudless.core.rules.rollout import rollout_violations, too_few
-from cloudless.core.rules.security import outside_violations, replica_violations
+from cloudless.core.rules.security import replica_violations
 from cloudless.core.rules.stateful import ordinal_count_violations, ordinal_name_violations, stateful_violations
 from cloudless.core.rules.termination import termination_violations
 from cloudless.core.rules.volume import volumes_violations
@@ -140,6 +141,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
     yield from host_access_violations(spec)
     yield from replica_violations(spec)
     yield from egress_violations(spec)
+    yield from runtime_violations(spec, "spec", spec.containers)
     yield from host_name_violations(spec)
     if spec.service_account:
         yield from validate_name(spec.service_account, "spec.serviceAccount")
@@ -164,10 +166,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
         path = "spec.securityContext"
         yield from security_violations(spec.security_context, path)
         yield from runtime_class_violations(all_containers(spec), spec.security_context.runtime_class_name, path)
-        for container in all_containers(spec):
-            if container.process or container.module:  # checking the first such container is enough
-                yield from outside_violations(container, spec.security_context, path)
-                break
+        yield from runtime_violations(spec.security_context, path, all_containers(spec))
 
 
 def _placement(placement: Placement) -> Iterator[Violation]:

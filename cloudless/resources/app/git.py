@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, Final, NamedTuple
 
-from cloudless.core.fields import quantity
+from cloudless.core.fields import Declared, quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.image import is_image_reference
 from cloudless.core.since import Since
@@ -99,19 +99,31 @@ _DELAYS: Final = {
     NOT_PUSHED: "push the image, or a fix",
 }
 
-SPEC_DOCS: Final = {
+SPEC_DOCS: Final[dict[str, Declared | str]] = {
     "url": "The repository: https://HOST/PATH, git@HOST:PATH, or a URL with ssh, http or git.",
-    "branch": "The branch to follow. Default: the repository's default branch.",
+    "branch": Declared(
+        "The branch to follow. Default: the repository's default branch.",
+        if_empty="the default branch is followed, unless there is a tag",
+    ),
     "tag": "The tag to follow, instead of a branch.",
     "path": "The project's directory in the repository. Default: its top.",
-    "files": "Compose files or manifests in that directory. Default: its Compose project, or else all its manifests.",
+    "files": Declared(
+        "Compose files or manifests in that directory. Default: its Compose project, or else all its manifests.",
+        if_empty="the directory's Compose project or manifests apply",
+    ),
     "profiles": "The Compose profiles to enable.",
-    "interval_ms": "The time between two polls, from 1s to 24h. Default: 1m.",
+    "interval_ms": Declared("The time between two polls, from 1s to 24h. Default: 1m.", if_empty="the interval is 1m"),
     "credentials_secret": "A secret with the key `token`, and optionally `username`; for SSH, with `ssh-privatekey`.",
     "env_secret": "A secret whose key `.env` is appended to the project's .env file.",
-    "host_keys": "The SHA256 fingerprints of the SSH server. Default: the first key that it presents is pinned.",
+    "host_keys": Declared(
+        "The SHA256 fingerprints of the SSH server. Default: the first key that it presents is pinned.",
+        if_empty="the first key that the server presents is pinned",
+    ),
     "webhook_secret": "A secret whose key `webhook` signs the calls of the webhook. Without it, the app has none.",
-    "builder_image": f"The image that runs `build:`. It needs sh and buildah. Default: {BUILDER_IMAGE}.",
+    "builder_image": Declared(
+        f"The image that runs `build:`. It needs sh and buildah. Default: {BUILDER_IMAGE}.",
+        if_empty="the default image applies",
+    ),
 }
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Annotated, Any, Final
 
-from cloudless.core.fields import quantity
+from cloudless.core.fields import Declared, quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import Since
 from cloudless.core.syntax.labels import is_dns_name
@@ -35,15 +35,24 @@ class AppUpdatePolicy:
     keep: int = 0
 
 
-POLICY_DOCS: Final = {
+POLICY_DOCS: Final[dict[str, Declared | str]] = {
     "schedule": "Cron expression, such as '0 4 * * *'. When left out, the app is updated only on request.",
-    "time_zone": "Time zone of the schedule, such as Europe/Berlin; UTC when left out.",
+    "time_zone": Declared(
+        "Time zone of the schedule, such as Europe/Berlin; UTC when left out.", if_empty="the time zone is UTC"
+    ),
     "report_only": "The schedule only reports new images.",
     "restore_data": "A failed update also returns the volumes to their snapshots. The failed state is kept.",
     "exclude_volumes": "Volumes that updates neither snapshot nor restore, such as a media library.",
-    "timeout_ms": "Time in which the new images must be healthy; 15m when left out.",
-    "settle_ms": "Time for which they must then run without a crash; 1m when left out.",
-    "keep": "How many snapshots from before updates each volume keeps; 3 when left out.",
+    "timeout_ms": Declared(
+        "Time in which the new images must be healthy; 15m when left out.", if_empty="the timeout is 15m"
+    ),
+    "settle_ms": Declared(
+        "Time for which they must then run without a crash; 1m when left out.",
+        if_empty="the new images must run for 1m",
+    ),
+    "keep": Declared(
+        "How many snapshots from before updates each volume keeps; 3 when left out.", if_empty="3 snapshots are kept"
+    ),
 }
 
 

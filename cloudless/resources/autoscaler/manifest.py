@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Self
 
+from cloudless.core.fields import Declared
 from cloudless.core.sleep import AFTER_MS_DEFAULT
 from cloudless.resources import registered
 from cloudless.resources.autoscaler.model import (
@@ -32,7 +33,9 @@ class AutoscalerManifest(Document):
         AutoscalerMetric: {
             "resource": "cpu, memory, requests (in flight at the ingress) or steps (waiting or running).",
             "worker_type": "Type of the worker steps that count.",
-            "container": "Container whose use counts; all containers when left out.",
+            "container": Declared(
+                "Container whose use counts; all containers when left out.", if_empty="all containers count"
+            ),
             "utilization": "Target as a percentage of the request.",
             "average": "Target per replica, such as 200m, 500Mi or 10.",
         },
@@ -46,18 +49,28 @@ class AutoscalerManifest(Document):
                 "Window in which the most cautious recommendation counts, at most 3600; 0 upwards and 300 downwards by "
                 "default."
             ),
-            "policies": "Limits on the rate of change, at most 16.",
-            "select": (
+            "policies": Declared(
+                "Limits on the rate of change, at most 16.",
+                if_empty="the default rates apply; select: Disabled stops the scaling",
+            ),
+            "select": Declared(
                 "Max takes the policy that allows most, Min the one that allows least, and Disabled none; Max "
-                "by default."
+                "by default.",
+                if_empty="Max applies",
             ),
         },
         AutoscalerSpec: {
             "workload": "Name of the workload to scale.",
             "min_replicas": "Fewest replicas; 1 when left out. With 0, the workload sleeps while it has no traffic.",
-            "sleep_after_ms": "Time without traffic after which the workload sleeps; 15m with minReplicas: 0.",
+            "sleep_after_ms": Declared(
+                "Time without traffic after which the workload sleeps; 15m with minReplicas: 0.",
+                if_empty="the workload sleeps only with minReplicas: 0, and then after 15m",
+            ),
             "max_replicas": "Most replicas.",
-            "metrics": "Targets; 80 percent of the CPU request when left out.",
+            "metrics": Declared(
+                "Targets; 80 percent of the CPU request when left out.",
+                if_empty="the target is 80 percent of the CPU request",
+            ),
             "scale_up": "Rate of adding replicas.",
             "scale_down": "Rate of removing replicas.",
         },

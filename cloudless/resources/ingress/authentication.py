@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
+from cloudless.core.fields import Declarations, Declared
 from cloudless.core.quick import quick_frozen
 from cloudless.core.violations import Violation
 
@@ -52,18 +53,28 @@ class IngressLogin:
     groups: tuple[str, ...] = ()
 
 
-DOCS: Final[dict[type, dict[str, str]]] = {
+DOCS: Final[Declarations] = {
     IngressForwardAuth: {
         "url": (
             "The checker: http://SERVICE:PORT/PATH, http://SERVICE.NAMESPACE.svc:PORT/PATH, a URL that an ingress of "
             "the namespace serves, or a public HTTPS URL."
         ),
-        "style": "The proxy that the checker expects: traefik (the default), nginx or caddy.",
+        "style": Declared(
+            "The proxy that the checker expects: traefik (the default), nginx or caddy.",
+            if_empty="the style is traefik",
+        ),
         "response_headers": "Headers of a 2xx answer that replace those of the request. A final * matches any rest.",
-        "request_headers": "Headers of the request that the checker gets; all when left out.",
-        "cookies": "Cookies of a 2xx answer that the client gets. With the style nginx, all when left out.",
+        "request_headers": Declared(
+            "Headers of the request that the checker gets; all when left out.", if_empty="the checker gets all headers"
+        ),
+        "cookies": Declared(
+            "Cookies of a 2xx answer that the client gets. With the style nginx, all when left out.",
+            if_empty="the style decides: nginx passes all cookies, and the others none",
+        ),
         "sign_in_url": "Where a 401 answer sends the client. It may contain $scheme, $host and $escaped_request_uri.",
-        "method": "Method of the check, or preserve for that of the request; GET when left out.",
+        "method": Declared(
+            "Method of the check, or preserve for that of the request; GET when left out.", if_empty="the method is GET"
+        ),
         "insecure_skip_verify": "Accepts any certificate of a service that speaks HTTPS.",
     },
     IngressLogin: {

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.core.fields import Declarations
 from cloudless.core.quick import quick_frozen
 from cloudless.core.syntax.host_names import parse_network
 from cloudless.core.violations import Violation
@@ -44,7 +45,7 @@ class IngressMonitors:
     known: bool | None = None  # None: the default of the ingress
 
 
-DOCS: Final[dict[type, dict[str, str]]] = {
+DOCS: Final[Declarations] = {
     IngressMonitors: {
         "paths": "Whole paths that only monitors request, such as /health.",
         "user_agents": "Parts of the User-Agent header, in any case.",

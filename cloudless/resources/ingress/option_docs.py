@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.core.fields import Declarations, Declared
 from cloudless.resources.ingress import options
 
-OPTION_DOCS: Final[dict[type, dict[str, str]]] = {
+OPTION_DOCS: Final[Declarations] = {
     options.IngressCondition: {
         "type": (
             "What is tested: method, header, query, path, host, client (its address) or scheme (of the connection)."
@@ -26,10 +27,16 @@ OPTION_DOCS: Final[dict[type, dict[str, str]]] = {
     },
     options.IngressRedirect: {
         "scheme": "http or https: redirects the requests that have the other scheme.",
-        "port": "Port to go with the scheme; that of the ingress node when left out.",
+        "port": Declared(
+            "Port to go with the scheme; that of the ingress node when left out.",
+            if_empty="the ingress node's port applies",
+        ),
         "regex": "Redirects only if this matches the whole URL or a part of it, such as ^https://www\\.(.*).",
         "to": "The new URL. With a regex, it replaces the first match, and $1 to $9 are the groups.",
-        "status": "301, 302, 303, 307 or 308. When left out, 302 for GET and 307 for other methods.",
+        "status": Declared(
+            "301, 302, 303, 307 or 308. When left out, 302 for GET and 307 for other methods.",
+            if_empty="the status depends on the method",
+        ),
         "permanent": "Instead of a status: 301 for GET and 308 for other methods.",
     },
     options.IngressRewrite: {
@@ -49,20 +56,33 @@ OPTION_DOCS: Final[dict[type, dict[str, str]]] = {
         "allow_headers": "Request headers that scripts may set.",
         "expose_headers": "Response headers that scripts may read.",
         "allow_credentials": "Whether scripts may send cookies.",
-        "max_age_ms": "How long a browser may keep the answer to a preflight request.",
+        "max_age_ms": Declared(
+            "How long a browser may keep the answer to a preflight request.", if_empty="the browser's default applies"
+        ),
     },
     options.IngressCompress: {
-        "types": "Media types, or their beginnings. When left out, the common text formats.",
+        "types": Declared(
+            "Media types, or their beginnings. When left out, the common text formats.",
+            if_empty="the common text formats are compressed",
+        ),
     },
     options.IngressRateLimit: {
         "requests": "Requests allowed in each period, on average.",
-        "period_ms": "The period; 1s when left out.",
-        "burst": "Requests allowed at once; as many as requests when left out.",
-        "by": "What has a limit of its own: each client (the default), each host, or each value of header:NAME.",
+        "period_ms": Declared("The period; 1s when left out.", if_empty="the period is 1s"),
+        "burst": Declared(
+            "Requests allowed at once; as many as requests when left out.", if_empty="the burst equals requests"
+        ),
+        "by": Declared(
+            "What has a limit of its own: each client (the default), each host, or each value of header:NAME.",
+            if_empty="each client has its own limit",
+        ),
     },
     options.IngressInFlightLimit: {
         "requests": "Requests allowed at the same time.",
-        "by": "What has a limit of its own: each client (the default), each host, or each value of header:NAME.",
+        "by": Declared(
+            "What has a limit of its own: each client (the default), each host, or each value of header:NAME.",
+            if_empty="each client has its own limit",
+        ),
     },
     options.IngressMiddleware: {
         "request_headers": "Changes the headers of the request.",
@@ -77,14 +97,23 @@ OPTION_DOCS: Final[dict[type, dict[str, str]]] = {
         "check": "addresses (allowFrom and denyFrom) or credentials: checks them here, instead of before all steps.",
     },
     options.IngressStickyCookie: {
-        "name": "Name of the cookie; derived from the service when left out.",
+        "name": Declared(
+            "Name of the cookie; derived from the service when left out.",
+            if_empty="the name is derived from the service",
+        ),
         "secure": "Whether browsers send it only over HTTPS.",
         "http_only": "Whether it is hidden from scripts.",
         "same_site": "none, lax or strict.",
-        "max_age_ms": "Its lifetime; until the browser closes when left out.",
+        "max_age_ms": Declared(
+            "Its lifetime; until the browser closes when left out.",
+            if_empty="the cookie lasts until the browser closes",
+        ),
     },
     options.IngressBackendTls: {
-        "server_name": "Name that their certificates must have; the request's host when left out.",
+        "server_name": Declared(
+            "Name that their certificates must have; the request's host when left out.",
+            if_empty="the request's host applies",
+        ),
         "ca": "PEM certificates of the CAs to trust, instead of the ingress node's.",
         "insecure_skip_verify": "Accepts any certificate, such as a self-signed one.",
     },

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from cloudless.core.fields import Declarations, Declared
 from cloudless.core.quick import quick_frozen
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
@@ -56,17 +57,23 @@ class IngressProxy:
     networks: tuple[str, ...] = ()
 
 
-DOCS: Final[dict[type, dict[str, str]]] = {
+DOCS: Final[Declarations] = {
     IngressProxy: {
         "program": "traefik, caddy-docker-proxy or nginx-proxy.",
-        "config": "Name of a ProxyConfig, or none. When left out, that of the namespace applies, if there is one.",
+        "config": Declared(
+            "Name of a ProxyConfig, or none. When left out, that of the namespace applies, if there is one.",
+            if_empty="the namespace's proxy config applies",
+        ),
         "required": "Keeps the route closed while the namespace has no ProxyConfig for it.",
         "routers": "The route's router, and any other that serves the same requests over plain HTTP.",
         "services": "The Compose services whose labels state the route. The proxy must accept each.",
         "networks": "The Docker networks of the route's service. They choose among several proxies.",
     },
     IngressRouter: {
-        "entry_points": "Names of entry points; the proxy's default ones when left out.",
+        "entry_points": Declared(
+            "Names of entry points; the proxy's default ones when left out.",
+            if_empty="the proxy's default entry points apply",
+        ),
         "tls": "Whether the router itself asks for TLS.",
     },
     LabelledService: {

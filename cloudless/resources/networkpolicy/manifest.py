@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.fields import Declared
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.networkpolicy.model import (
@@ -35,12 +36,16 @@ class NetworkPolicyManifest(Document):
         },
         NetworkPolicyPort: {
             "protocol": "TCP or UDP; TCP when left out.",
-            "port": "Number, or name of a container's port; all ports when left out.",
+            "port": Declared(
+                "Number, or name of a container's port; all ports when left out.", if_empty="all ports are allowed"
+            ),
             "end_port": "Last port of a range that starts at port.",
         },
         NetworkPolicyRule: {
-            "peers": "The other ends; any when left out.",
-            "ports": "Destination ports; all ports and protocols when left out.",
+            "peers": Declared("The other ends; any when left out.", if_empty="all peers are allowed"),
+            "ports": Declared(
+                "Destination ports; all ports and protocols when left out.", if_empty="all ports are allowed"
+            ),
         },
         NetworkPolicyRules: {
             "allow": "Allowed connections; an empty list allows none.",

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.core import policy
+from cloudless.core.fields import Declarations, Declared
 
 _CONTAINERS: Final = "Patterns for the names of the containers to check; all when left out."
 
-POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
+POLICY_DOCS: Final[Declarations] = {
     policy.PolicySpec: {
         "description": "Purpose of the policy.",
         "priority": (
@@ -20,16 +20,18 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "allow_unsandboxed": "Let matching workloads run under proot, which is no sandbox, unless they say otherwise.",
     },
     policy.PolicyMatch: {
-        "namespaces": "Patterns for namespaces.",
+        "namespaces": Declared("Patterns for namespaces.", if_empty="all of them match"),
         "exclude_namespaces": "Patterns for namespaces to exclude.",
         "labels": "Labels that a workload must have; values are patterns.",
-        "types": "Types of workloads: service, system, job or cron.",
-        "actors": (
-            "Patterns for the caller, as in user/alice; the policy then applies only to writes, not to placement."
+        "types": Declared("Types of workloads: service, system, job or cron.", if_empty="all of them match"),
+        "actors": Declared(
+            "Patterns for the caller, as in user/alice; the policy then applies only to writes, not to placement.",
+            if_empty="all of them match",
         ),
-        "roles": (
+        "roles": Declared(
             "Patterns for the caller's highest role in the workload's namespace; the policy then applies only to "
-            "writes."
+            "writes.",
+            if_empty="all of them match",
         ),
     },
     policy.PolicyRule: {
@@ -67,21 +69,26 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "keys": "Public keys (PEM); an image must be signed with one of them.",
     },
     policy.CapabilityCondition: {
-        "add": "Patterns for the capabilities that are added; all of them when left out.",
+        "add": Declared(
+            "Patterns for the capabilities that are added; all of them when left out.", if_empty="all of them match"
+        ),
         "require_drop": "Capabilities that must be dropped; dropping ALL satisfies this.",
     },
-    policy.PrivilegedCondition: {"containers": _CONTAINERS},
+    policy.PrivilegedCondition: {"containers": Declared(_CONTAINERS, if_empty="all of them match")},
     policy.HostNamespaceCondition: {
         "network": "The host's network; all three namespaces, host paths and devices when none is set.",
         "pid": "The host's processes.",
         "ipc": "The host's IPC.",
     },
     policy.HostPortCondition: {
-        "ports": "Numbers and ranges, as in 80 and 1-1023; all when left out.",
-        "protocols": "TCP or UDP; both when left out.",
+        "ports": Declared("Numbers and ranges, as in 80 and 1-1023; all when left out.", if_empty="all of them match"),
+        "protocols": Declared("TCP or UDP; both when left out.", if_empty="all of them match"),
     },
     policy.HostAccessCondition: {
-        "paths": "Patterns for host paths, as in /srv/media/*; all paths and devices when both lists are left out.",
+        "paths": Declared(
+            "Patterns for host paths, as in /srv/media/*; all paths and devices when both lists are left out.",
+            if_empty="all paths and devices match, unless the other list has entries",
+        ),
         "devices": "Patterns for device files and CDI names, as in /dev/ttyUSB* and nvidia.com/gpu=*.",
         "require_read_only": "Whether host paths must be mounted read-only.",
     },
@@ -89,27 +96,39 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "domains": "example.org is that name and all below it, *.example.org only those below, and * every name.",
     },
     policy.VolumeCondition: {
-        "kinds": "ephemeral, secret, config, configMap, projected, persistent or hostPath; all when left out.",
-        "max_size_bytes": "Maximum size of an ephemeral volume, which must then have a size limit.",
+        "kinds": Declared(
+            "ephemeral, secret, config, configMap, projected, persistent or hostPath; all when left out.",
+            if_empty="all of them match",
+        ),
+        "max_size_bytes": Declared(
+            "Maximum size of an ephemeral volume, which must then have a size limit.", if_empty="there is no limit"
+        ),
     },
     policy.ResourceCondition: {
-        "containers": _CONTAINERS,
+        "containers": Declared(_CONTAINERS, if_empty="all of them match"),
         "require_requests": "Requests that must be set: cpu, memory, storage, egress or pids.",
         "require_limits": "Limits that must be set.",
         "min_requests": "Minimum requests per container.",
         "max_requests": "Maximum requests per container.",
         "min_limits": "Minimum limits per container.",
         "max_limits": "Maximum limits per container; a container without a limit exceeds them.",
-        "max_limit_percent_of_request": "Maximum limit as a percentage of the request; 200 is twice the request.",
-        "max_replicas": "Maximum replicas of a workload, or parallel replicas of a run.",
+        "max_limit_percent_of_request": Declared(
+            "Maximum limit as a percentage of the request; 200 is twice the request.", if_empty="there is no limit"
+        ),
+        "max_replicas": Declared(
+            "Maximum replicas of a workload, or parallel replicas of a run.", if_empty="there is no limit"
+        ),
     },
     policy.NodeSelectorCondition: {
         "required": "Labels that the node selector must contain; values are patterns.",
         "forbidden": "Patterns for labels that the node selector must not contain.",
     },
     policy.EgressCondition: {
-        "destinations": 'Networks and host names, as in a workload\'s egress rules; all when "*" or left out.',
-        "ports": "Ranges of ports; all of them when left out.",
+        "destinations": Declared(
+            'Networks and host names, as in a workload\'s egress rules; all when "*" or left out.',
+            if_empty="all of them match",
+        ),
+        "ports": Declared("Ranges of ports; all of them when left out.", if_empty="all of them match"),
     },
     policy.SELinuxCondition: {
         "users": "Patterns for the label's user.",
@@ -118,7 +137,7 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "levels": "Patterns for its level.",
     },
     policy.SecurityContextCondition: {
-        "containers": _CONTAINERS,
+        "containers": Declared(_CONTAINERS, if_empty="all of them match"),
         "run_as_non_root": "Whether containers must be prevented from running as root.",
         "run_as_user": "Allowed ranges of the user id, which must be set.",
         "run_as_group": "Allowed ranges of the group id, which must be set.",
@@ -131,7 +150,7 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "forbidden_sysctls": "Patterns for forbidden sysctls.",
     },
     policy.SourceCondition: {
-        "kinds": "image, module or process; all when left out.",
+        "kinds": Declared("image, module or process; all when left out.", if_empty="all of them match"),
         "programs": "Patterns for a process's program or a module's name.",
     },
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.fields import Declared
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.ingress.manifest import IngressManifest
@@ -28,7 +29,10 @@ class ProxyConfigManifest(Document):
     spec_docs = {
         **IngressManifest.spec_docs,
         ProxyConfigSpec: {
-            "program": "traefik, caddy-docker-proxy or nginx-proxy. When left out, it only shares middlewares.",
+            "program": Declared(
+                "traefik, caddy-docker-proxy or nginx-proxy. When left out, it only shares middlewares.",
+                if_empty="the config only shares middlewares",
+            ),
             "must_enable": "Serves only the services with traefik.enable=true, as exposedByDefault=false does.",
             "constraints": "Serves only the services whose labels match this expression of Traefik.",
             "entry_points": "The proxy's ports. A route on none of them is closed.",
@@ -52,11 +56,15 @@ class ProxyConfigManifest(Document):
         ProxyMiddleware: {
             "name": "Name in lower case, with @file for one of the file provider.",
             "steps": "As the middlewares of an ingress.",
-            "allow_from": "Client addresses or networks that may pass; all when left out.",
+            "allow_from": Declared(
+                "Client addresses or networks that may pass; all when left out.", if_empty="all addresses may pass"
+            ),
             "deny_from": "Client addresses or networks that may not pass.",
             "basic_auth": "Asks for a user name and a password.",
             "forward_auth": "Asks a checker about each request.",
-            "max_body_size_bytes": "Largest request body; no limit when left out.",
+            "max_body_size_bytes": Declared(
+                "Largest request body; no limit when left out.", if_empty="the body has no limit"
+            ),
             "https_only": "Redirects plain HTTP to HTTPS.",
             "unsupported": "A setting that cannot be honoured. The routes that use the middleware are closed.",
             "defined_by": "The service whose labels define it. The proxy must accept that service.",

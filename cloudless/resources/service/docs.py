@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.core import service
+from cloudless.core.fields import Declarations, Declared
 
-SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
+SERVICE_DOCS: Final[Declarations] = {
     service.ServiceSpec: {
         "selector": "Labels of the replicas in the service's namespace that receive its traffic.",
         "workload": "Name of the workload whose replicas receive the traffic, instead of a selector.",
@@ -16,9 +16,15 @@ SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
             "ClientIP routes a client to the same replica while the set of ready replicas is unchanged."
         ),
         "prefer_close": "Whether to prefer replicas on the client's node, then in its zone, then in its region.",
-        "node_selector": "Labels of the nodes that open the node ports; all nodes when left out.",
+        "node_selector": Declared(
+            "Labels of the nodes that open the node ports; all nodes when left out.",
+            if_empty="all nodes open the node ports",
+        ),
         "headless": "Whether the name resolves to the addresses of all ready replicas instead of a virtual IP.",
-        "ip_families": "IP families of the service's DNS records: IPv4, IPv6 or both. IPv4 when left out.",
+        "ip_families": Declared(
+            "IP families of the service's DNS records: IPv4, IPv6 or both. IPv4 when left out.",
+            if_empty="the family is IPv4",
+        ),
         "backends": "Workloads or addresses that share the traffic by weight, instead of a selector or a workload.",
         "allow_from": 'Other namespaces whose replicas may connect to the ports; "*" for all. None when left out.',
         "aliases": "Further DNS names of the service in its namespace; they may contain _ and dots.",
@@ -62,8 +68,9 @@ SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "auto_node_port": (
             "Whether to allocate a free node port, which the service then keeps. A nodePort is used if it is free."
         ),
-        "node_address": (
-            "The only address of the nodes on which the node port is open, such as 127.0.0.1; all when left out."
+        "node_address": Declared(
+            "The only address of the nodes on which the node port is open, such as 127.0.0.1; all when left out.",
+            if_empty="the port is open on all addresses",
         ),
         "node_only": "Whether only the node port forwards to targetPort, and the virtual IP does not.",
     },

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.fields import Declared
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.snapshotschedule.model import SnapshotScheduleSpec, validate_schedule
@@ -23,7 +24,10 @@ class SnapshotScheduleManifest(Document):
     spec_docs = {
         **VolumeManifest.spec_docs,
         SnapshotScheduleSpec: {
-            "app": "Limits it to the volumes of this app. When left out, it applies to the whole namespace.",
+            "app": Declared(
+                "Limits it to the volumes of this app. When left out, it applies to the whole namespace.",
+                if_empty="it applies to the whole namespace",
+            ),
             "snapshots": "Schedule, retention and destination, as in a Volume, but without a hook.",
         },
     }

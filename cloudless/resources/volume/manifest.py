@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from cloudless.core.fields import Declared
 from cloudless.core.storage.volume_locations import VolumeDirectory, VolumeShare
 from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.resources import registered
@@ -25,19 +26,32 @@ class VolumeManifest(Document):
     }
     spec_docs = {
         VolumeSpec: {
-            "size_bytes": (
-                "Size, which can only be raised. When left out, the volume starts small and grows as it fills."
+            "size_bytes": Declared(
+                "Size, which can only be raised. When left out, the volume starts small and grows as it fills.",
+                if_empty="the volume starts small and grows",
             ),
-            "node": "Node to create the volume on at once; when left out, the node of the first replica that uses it.",
+            "node": Declared(
+                "Node to create the volume on at once; when left out, the node of the first replica that uses it.",
+                if_empty="the first replica's node gets the volume",
+            ),
             "snapshots": "Schedule, retention and destination of snapshots.",
             "source": "The snapshot that a new volume starts as a copy of.",
             "failover": "Continues from the standby or the latest snapshot when the node is away. Off when left out.",
-            "on_drain": "move takes the volume along when its node is drained; stay leaves it. move when left out.",
+            "on_drain": Declared(
+                "move takes the volume along when its node is drained; stay leaves it. move when left out.",
+                if_empty="a drain moves the volume",
+            ),
             "standby": "Keeps a current copy on another node, for fast failovers and drains; {} uses the defaults.",
-            "protection": "none exempts it from the fabric's default standby and snapshots. default when left out.",
+            "protection": Declared(
+                "none exempts it from the fabric's default standby and snapshots. default when left out.",
+                if_empty="the fabric's default applies",
+            ),
             "directory": "An existing directory of the node to use. Cloudless never deletes its files.",
             "share": "An NFS export or an SMB share to mount. Cloudless never deletes its files.",
-            "disk": "A directory on another disk of the node, such as /mnt/hdd, in which the volume is created.",
+            "disk": Declared(
+                "A directory on another disk of the node, such as /mnt/hdd, in which the volume is created.",
+                if_empty="the volume is in the node's data directory",
+            ),
         },
         VolumeDirectory: {
             "path": "Absolute path of the directory on the node.",
@@ -48,30 +62,55 @@ class VolumeManifest(Document):
             "server": "Host name or IP address of the server, as the node reaches it.",
             "path": "The NFS export, or /SHARE or /SHARE/DIRECTORY for SMB.",
             "options": "Mount options, such as vers=4.1 or uid=1000. Only common ones are allowed.",
-            "secret": "For SMB, a Secret with username, password and optionally domain. When left out, a guest.",
+            "secret": Declared(
+                "For SMB, a Secret with username, password and optionally domain. When left out, a guest.",
+                if_empty="an SMB share is mounted as a guest",
+            ),
             "read_only": "No replica can write to it, whatever its mount says.",
         },
         StandbyPolicy: {
-            "node": "Node to keep the standby on; when left out, the most stable one that fits.",
-            "interval_ms": "How often the changes are sent, from 5s to 24h; 1m when left out.",
+            "node": Declared(
+                "Node to keep the standby on; when left out, the most stable one that fits.",
+                if_empty="the coordinator chooses the node",
+            ),
+            "interval_ms": Declared(
+                "How often the changes are sent, from 5s to 24h; 1m when left out.",
+                if_empty="the changes are sent every minute",
+            ),
         },
         SnapshotPolicy: {
             "schedule": "Cron expression, such as @hourly. When left out, snapshots are taken only on request.",
-            "time_zone": "Time zone of the schedule, such as Europe/Berlin; UTC when left out.",
-            "keep": "How many scheduled snapshots are kept; 7 when left out.",
-            "keep_for_ms": "Age at which a scheduled snapshot is deleted, unless it is the latest.",
+            "time_zone": Declared(
+                "Time zone of the schedule, such as Europe/Berlin; UTC when left out.", if_empty="the time zone is UTC"
+            ),
+            "keep": Declared(
+                "How many scheduled snapshots are kept; 7 when left out.", if_empty="7 snapshots are kept"
+            ),
+            "keep_for_ms": Declared(
+                "Age at which a scheduled snapshot is deleted, unless it is the latest.",
+                if_empty="no snapshot is deleted for its age",
+            ),
             "hook": "A command that runs in a replica before each snapshot. If it fails, the snapshot fails.",
-            "max_pause_ms": "Longest time for which a snapshot may freeze the replicas; 10s when left out.",
+            "max_pause_ms": Declared(
+                "Longest time for which a snapshot may freeze the replicas; 10s when left out.",
+                if_empty="the replicas may be frozen for 10s",
+            ),
             "destination": "An S3 bucket outside the fabric. When left out, the fabric's own object store.",
         },
         SnapshotHook: {
-            "container": "The container to run it in; when left out, the first.",
+            "container": Declared(
+                "The container to run it in; when left out, the first.", if_empty="the hook runs in the first container"
+            ),
             "command": "The program and its arguments.",
-            "timeout_ms": "Time after which the command counts as failed; 30s when left out.",
+            "timeout_ms": Declared(
+                "Time after which the command counts as failed; 30s when left out.", if_empty="the timeout is 30s"
+            ),
         },
         SnapshotDestination: {
             "endpoint": "URL of the S3 service, such as https://s3.example.com.",
-            "region": "Region for signing requests; us-east-1 when left out.",
+            "region": Declared(
+                "Region for signing requests; us-east-1 when left out.", if_empty="the region is us-east-1"
+            ),
             "bucket": "Name of a bucket that exists.",
             "prefix": "Start of the keys, such as backups/.",
             "secret": (

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.manifest import Source, docs, empty_values, parse, schema
+from cloudless.manifest import Source, docs, parse, schema
 from cloudless.manifest.documents import CLASSES
 from cloudless.manifest.encode import document, to_yaml
 from cloudless.resources.document import field_types
@@ -87,7 +87,7 @@ def test_the_empty_value_of_every_field_is_honoured_or_reported() -> None:
         kind, default = place.field.type.kind, getattr(place.cls(), place.field.attribute)
         if kind == "switch":
             assert default is (None if place.field.optional else False), f"{place.name}: false would not be stored"
-        doc = (docs.DOCS | CLASSES[place.kind].spec_docs)[place.cls][place.field.attribute]
+        doc = docs.DOCS[place.cls][place.field.attribute]
         has_default = kind in EMPTY and HAS_DEFAULT.search(doc)
         if place.kind == "Workflow" and "rollout" in place.keys:
             continue  # a step's job has none
@@ -99,12 +99,12 @@ def test_the_empty_value_of_every_field_is_honoured_or_reported() -> None:
             silent += [] if refused else [f"{place.name} is not required in a {place.kind}"]
         elif place.path not in problems + warnings:
             silent.append(f"{place.name} in a {place.kind}")
-    assert not silent, f"add to empty_values.REPLACED, or to AS_WRITTEN if nothing takes their place: {silent}"
+    assert not silent, f"declare if_empty, or add to AS_WRITTEN if nothing takes their place: {silent}"
 
 
 def test_the_tables_name_existing_fields() -> None:
-    names = {place.name for place in places()} | {"Metadata.namespace"}
-    assert {*empty_values.REPLACED, *AS_WRITTEN.split(), *REQUIRED.split()} - names == set()
+    names = {place.name for place in places()}
+    assert {*AS_WRITTEN.split(), *REQUIRED.split()} - names == set()
 
 
 def native(kind: str, spec: str) -> str:
