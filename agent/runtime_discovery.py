@@ -31,7 +31,7 @@ from cloudless.agent.runtime_api import Runtime
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
-from cloudless.core.containers import unsandboxed
+from cloudless.core import unsandboxed
 from cloudless.core.containers.downward import NodeFacts
 from cloudless.core.model import DeviceInfo, Feature, RuntimeInfo
 from cloudless.errors import CloudlessError, InvalidArgument, Unavailable

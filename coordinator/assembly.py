@@ -53,10 +53,10 @@ from cloudless.coordinator.network.relay import RelayPort
 from cloudless.coordinator.recovery.copies.shipper import RecoveryShipper
 from cloudless.coordinator.recovery.keys import first_key
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.connections import addresses
 from cloudless.coordinator.rpc.interceptors import audit
-from cloudless.coordinator.rpc.listeners import addresses
-from cloudless.coordinator.rpc.listeners.server import RpcServer
 from cloudless.coordinator.rpc.peers import GrpcPeers
+from cloudless.coordinator.rpc.server import RpcServer
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.storage.holders import rules as storage_rules
 from cloudless.coordinator.store.store import Store

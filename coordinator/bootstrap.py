@@ -36,7 +36,7 @@ from cloudless.coordinator.cluster import join
 from cloudless.coordinator.cluster.administrators import administrators
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.listeners import addresses
+from cloudless.coordinator.rpc.connections import addresses
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
 from cloudless.coordinator.wal.files import DirectoryLock, OsFilesystem

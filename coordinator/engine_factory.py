@@ -16,7 +16,7 @@ from cloudless.coordinator.cluster.rejected_peers import MemberRefusals
 from cloudless.coordinator.engine.interface import OpenEngine
 from cloudless.coordinator.engine.single import open_single
 from cloudless.coordinator.etcd import metrics as _metrics  # noqa: F401 (an alert asks for them, whatever the engine)
-from cloudless.coordinator.rpc.listeners import addresses
+from cloudless.coordinator.rpc.connections import addresses
 from cloudless.coordinator.wal.machine import FabricMachine
 
 

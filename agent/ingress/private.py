@@ -11,9 +11,9 @@ from dataclasses import replace
 from ipaddress import IPv4Network, ip_network
 from typing import TYPE_CHECKING
 
-from cloudless.agent.ingress.configuration.device_routes import addresses_for
-from cloudless.agent.ingress.configuration.syntax import network_acl
+from cloudless.agent.ingress.device_routes import addresses_for
 from cloudless.agent.ingress.routes import Route, Routing
+from cloudless.agent.ingress.syntax import network_acl
 from cloudless.exposure.networks import ALL, common
 
 if TYPE_CHECKING:

@@ -16,8 +16,8 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
 from cloudless.agent.ingress.auth.checks import Check, Checker, Checks
-from cloudless.agent.ingress.configuration.bucket_backend import BucketBackend, backend_of
-from cloudless.agent.ingress.configuration.passwords import Users, users_of, within_budget
+from cloudless.agent.ingress.bucket_backend import BucketBackend, backend_of
+from cloudless.agent.ingress.passwords import Users, users_of, within_budget
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.core.violations import Violation

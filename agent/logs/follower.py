@@ -25,8 +25,8 @@ from cloudless.agent.logs.outbox import Outbox
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.aio.clock import Clock
 from cloudless.aio.waiting import run_to_completion
+from cloudless.core.containers.references import secret_names
 from cloudless.core.model import Assignment
-from cloudless.core.references import secret_names
 from cloudless.core.spec import all_containers
 from cloudless.core.token_bucket import TokenBucket
 from cloudless.errors import CloudlessError

@@ -16,9 +16,9 @@ from cloudless.agent.runtime import bucket_variables
 from cloudless.aio.waiting import run_to_completion, wait_for_event
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.api.v1.session_pb2 import GetSecretDataResponse
+from cloudless.core.containers.references import secret_names
 from cloudless.core.model import AssignedVolume, Assignment, Feature
 from cloudless.core.nodes import offline_boot
-from cloudless.core.references import secret_names
 from cloudless.errors import CloudlessError, Corrupt, NotFound
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from typing import Final, Protocol
 from cloudless.agent.core.owner import Claim, surplus
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.state.status import PacedReader, StatusReports
-from cloudless.core.containers import unsandboxed
+from cloudless.core import unsandboxed
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.nodes.gpus import is_lent
 from cloudless.core.nodes.host_access import host_access_refusal

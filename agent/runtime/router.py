@@ -37,10 +37,10 @@ from cloudless.agent.runtime_api import (
 )
 from cloudless.core.batch import FROZEN
 from cloudless.core.containers.sources import Source, narrowed, sources_for
-from cloudless.core.containers.unsandboxed import RUNTIME as _UNSANDBOXED
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, WorkloadSpec
+from cloudless.core.unsandboxed import RUNTIME as _UNSANDBOXED
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.observe import redaction
 

@@ -12,8 +12,8 @@ from typing import TypeVar
 from cloudless.agent.runtime.variables import BAD_ENVIRONMENT
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.containers.downward import NodeFacts, ReplicaFacts
+from cloudless.core.containers.references import config_map_sources, secret_sources, volumes_at_start, volumes_awaited
 from cloudless.core.model import ConfigMapData
-from cloudless.core.references import config_map_sources, secret_sources, volumes_at_start, volumes_awaited
 from cloudless.core.rules.file import is_file_volume
 from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, Container, EnvReference, Volume
 from cloudless.errors import FailedPrecondition, InvalidArgument

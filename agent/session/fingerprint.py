@@ -23,7 +23,7 @@ from cloudless.agent.volumes.disk.filesystems import FEATURE as VOLUMES_FEATURE
 from cloudless.aio.clock import Clock
 from cloudless.backups.control_plane import parts
 from cloudless.config import AgentConfig
-from cloudless.core.containers import unsandboxed
+from cloudless.core import unsandboxed
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage, ReleaseStatus, RuntimeInfo
 from cloudless.core.nodes.gpus import is_lent
 

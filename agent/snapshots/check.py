@@ -21,9 +21,9 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.snapshots import notes, scratch
+from cloudless.agent.snapshots import damage, notes, scratch
 from cloudless.agent.snapshots.file_cache import CACHE_FILE, FileCache
-from cloudless.agent.snapshots.integrity import checksums, damage, inspection
+from cloudless.agent.snapshots.integrity import checksums, inspection
 from cloudless.agent.snapshots.integrity.checksums import Checksums
 from cloudless.agent.snapshots.integrity.inspection import Disk
 from cloudless.agent.snapshots.tree import Tree, unless_changed

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import notes
+from cloudless.agent.snapshots.damage import DAMAGE_FILE
 from cloudless.agent.snapshots.file_cache import CACHE_FILE, FileCache, file_clock_ns
-from cloudless.agent.snapshots.integrity.damage import DAMAGE_FILE
 from cloudless.agent.snapshots.tree import Tree, data_ranges, punch_hole, without, write_all
 from cloudless.agent.volumes.disk import reserve
 from cloudless.backups.repository import damage

@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.snapshots.integrity import damage
+from cloudless.agent.snapshots import damage
 from cloudless.agent.snapshots.restore import restore
 from cloudless.agent.snapshots.scratch_space import DIRECTORY, remove
 from cloudless.agent.snapshots.tree import Tree

@@ -17,8 +17,7 @@ import structlog
 from cloudless.agent import metrics, parts
 from cloudless.agent.core.model import ReplicaState
 from cloudless.agent.runtime_api import Runtime
-from cloudless.agent.snapshots import freezer, hook, launcher, scratch_space
-from cloudless.agent.snapshots.integrity import damage
+from cloudless.agent.snapshots import damage, freezer, hook, launcher, scratch_space
 from cloudless.agent.snapshots.sync.rounds import Rounds
 from cloudless.agent.snapshots.sync.state import is_unapplied
 from cloudless.agent.volumes.disk import images

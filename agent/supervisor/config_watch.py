@@ -10,8 +10,8 @@ import structlog
 
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.supervisor.operations import sandbox_of
+from cloudless.core.containers.references import config_map_sources, shows_labels
 from cloudless.core.model import Assignment
-from cloudless.core.references import config_map_sources, shows_labels
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)

@@ -35,9 +35,9 @@ import structlog
 
 from cloudless.agent import paths
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
-from cloudless.agent.volumes import anchors, external, health, held_clones, marks, pool, pool_usage
+from cloudless.agent.volumes import anchors, external, held_clones, marks, pool, pool_usage
 from cloudless.agent.volumes.access import Access
-from cloudless.agent.volumes.disk import filesystems, images, loop, other_disks
+from cloudless.agent.volumes.disk import filesystems, health, images, loop, other_disks
 from cloudless.agent.volumes.records import UID, Record, Records
 from cloudless.agent.volumes.space import Space
 from cloudless.backups.repository import about

@@ -10,9 +10,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.agent.core.volumes import StoredVolume
-from cloudless.agent.volumes import health
 from cloudless.agent.volumes.differences import DifferenceWatch
-from cloudless.agent.volumes.disk import images
+from cloudless.agent.volumes.disk import health, images
 from cloudless.agent.volumes.idleness import Idleness
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.core.model import AssignedVolume

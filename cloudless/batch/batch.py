@@ -18,18 +18,19 @@ from cloudless.batch.core.batch_files import VIEW_ROOT
 from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.driver import Driver
 from cloudless.batch.files import own_files, paths, payload, trees
+from cloudless.batch.inbox import Inbox
 from cloudless.batch.items.inputs import Given, Input, inputs_of
-from cloudless.batch.items.planning import Planner, digest
 from cloudless.batch.model import MapOptions, MapSummary, Observer
 from cloudless.batch.outputs.collection import Collector
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.merge_journal import ABSENT, MergeJournal
-from cloudless.batch.outputs.results import STATE, Results
+from cloudless.batch.outputs.results import Results
 from cloudless.batch.pages import Planned
+from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
 from cloudless.batch.software import packages
+from cloudless.batch.state import STATE
 from cloudless.batch.transfer.contents import Catalogue
-from cloudless.batch.transfer.inbox import Inbox
 from cloudless.batch.transfer.supply import Supply
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.core.replacing import replace

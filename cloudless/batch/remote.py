@@ -16,8 +16,8 @@ from cloudless.api.call import Call
 from cloudless.api.methods import Request, Response, Unary
 from cloudless.api.v1 import artifact_pb2, batch_pb2, workflow_pb2
 from cloudless.batch.core.artifacts import PART_BYTES, Digest, Packer, Span
+from cloudless.batch.inbox import Inbox
 from cloudless.batch.model import Traffic
-from cloudless.batch.transfer.inbox import Inbox
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.errors import CloudlessError, DeadlineExceeded, NotFound, Unavailable
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+STATE: Final = ".cloudless-map"  # in a results directory
 FAILED: Final = "failed"
 INBOXES: Final = "received"
 _LOCKS: Final = "locks"

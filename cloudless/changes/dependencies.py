@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from cloudless.changes.change import Change, Key, Resource, Stored
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.properties import Breach, broken
-from cloudless.core import references
+from cloudless.core.containers import references
 from cloudless.core.rules.image import references_of
 from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, SecretKeyReference, SecretVolume
 

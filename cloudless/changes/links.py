@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from cloudless.core import references
+from cloudless.core.containers import references
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.syntax.label_matching import replica_labels
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, REVISION_OF

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, Literal
-
-if TYPE_CHECKING:
-    from cloudless.core.declarations.support import Runtimes
+from typing import Any, Final, Literal
 
 Kind = Literal[
     "cpu", "bytes", "bitrate", "duration", "age", "pause", "grace", "timeout", "port", "scalar_string", "mode",
@@ -32,11 +29,11 @@ class Declared:
     """Declares a field that needs more than a description.
 
     Stored specs cannot tell 0, "" or [] from an omitted field. `if_empty` says what then applies, for the parser's
-    warning; defaults from `core.rules.defaults` are computed instead. `runtimes` says what each runtime does with it.
+    warning; defaults from `core.rules.defaults` are computed instead.
     """
 
-    def __init__(self, description: str, *, if_empty: str = "", runtimes: Runtimes | None = None) -> None:
-        self.description, self.if_empty, self.runtimes = description, if_empty, runtimes
+    def __init__(self, description: str, *, if_empty: str = "") -> None:
+        self.description, self.if_empty = description, if_empty
 
 
 Declarations = Mapping[type, Mapping[str, Declared | str]]  # by dataclass and attribute; a string is a description

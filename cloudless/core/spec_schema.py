@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from cloudless.core import spec as s
-from cloudless.core.references import environment_secrets
+from cloudless.core.containers.references import environment_secrets
 from cloudless.core.rules.security import granted_sysctls
 from cloudless.core.rules.volume import mount_path_problem, root_mount, volume_mount_problem
 from cloudless.core.since import schema_used

@@ -205,7 +205,7 @@ def proxy_configs(resources: Mapping[Name, Any]) -> list[Any]:
 
 def _mounted(given: Any) -> set[Name]:
     from cloudless.api.v1.convert import from_proto
-    from cloudless.core import references
+    from cloudless.core.containers import references
     from cloudless.core.spec import WorkloadSpec
 
     spec = given if isinstance(given, WorkloadSpec) else from_proto(given, WorkloadSpec)

@@ -16,7 +16,7 @@ from cloudless.api.v1 import session_pb2, volume_files_pb2
 from cloudless.archive.digests import upload_digest
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.core.containers.copied_files import CopiedFiles, copied_files
-from cloudless.core.references import config_map_sources, secret_sources
+from cloudless.core.containers.references import config_map_sources, secret_sources
 from cloudless.core.spec import Volume
 from cloudless.errors import CloudlessError, PermissionDenied
 from cloudless.resources.volume import differences

@@ -11,7 +11,7 @@ from typing import Final
 from cloudless.core.declarations import WORKLOAD_FIELDS
 from cloudless.core.fields import Declarations
 from cloudless.core.model import Taint
-from cloudless.core.nodes.node_spec import NodeSpec
+from cloudless.core.node_spec import NodeSpec
 from cloudless.manifest.documents import CLASSES
 
 DECLARED: Final[Declarations] = {

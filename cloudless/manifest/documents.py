@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
-from cloudless.core.nodes.node_spec import NodeSpec, validate_node
+from cloudless.core.node_spec import NodeSpec, validate_node
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.violations import Violation

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import yaml
 
-from cloudless.core.nodes.node_spec import NodeSpec
+from cloudless.core.node_spec import NodeSpec
 from cloudless.core.policy import PolicySpec
 from cloudless.core.rules import defaults
 from cloudless.core.service import ServiceSpec

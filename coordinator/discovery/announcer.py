@@ -12,7 +12,7 @@ import structlog
 
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.discovery.own_address import OwnAddress
-from cloudless.coordinator.rpc.listeners import addresses
+from cloudless.coordinator.rpc.connections import addresses
 from cloudless.discovery import choice
 from cloudless.identity.credentials import Credentials
 

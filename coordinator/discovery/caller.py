@@ -20,7 +20,7 @@ from cloudless.aio.clock import Clock
 from cloudless.aio.waiting import wait_for_event
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.network.core.subnets import host_of_peer
-from cloudless.coordinator.rpc.listeners.addresses import joined
+from cloudless.coordinator.rpc.connections.addresses import joined
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.core.model import Node
 from cloudless.core.overlay.paths import Endpoint

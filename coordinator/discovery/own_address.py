@@ -12,7 +12,7 @@ import structlog
 
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster.addresses import Directory
-from cloudless.coordinator.rpc.listeners import addresses
+from cloudless.coordinator.rpc.connections import addresses
 from cloudless.discovery import choice
 
 _LOOK_INTERVAL_S: Final = 1.0

@@ -20,11 +20,12 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
-from cloudless.coordinator.rpc import access, listing, watching
+from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import Collection, Derived, no_keys
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.records import listing, watching
+from cloudless.coordinator.rpc.records.collection import Collection, Derived, no_keys
 from cloudless.coordinator.rpc.request_reading import expected_revision, read
 from cloudless.core.rules import defaults
 from cloudless.core.rules.validation import validate_metadata

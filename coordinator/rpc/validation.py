@@ -13,7 +13,7 @@ from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.fsm.apply.tokens import USES_MAX
 from cloudless.core.model import JoinToken, User
-from cloudless.core.nodes.node_spec import taint_violations
+from cloudless.core.node_spec import taint_violations
 from cloudless.core.rules.validation import validate_labels, validate_name
 from cloudless.core.syntax.labels import is_dns_label, is_label_value
 from cloudless.core.violations import Violation

@@ -22,9 +22,9 @@ from cloudless.coordinator.sessions.role_feed import AccessFeed, IngressFeed
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.workloads.core.assignments import nodes_to_notify
+from cloudless.core.containers.references import reads_labels
 from cloudless.core.model import NodeState
 from cloudless.core.policy import Policy
-from cloudless.core.references import reads_labels
 from cloudless.core.service import Service
 from cloudless.errors import Compacted, Unavailable, WatchLagged
 from cloudless.resources.hostgrant.model import HostGrant

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
 def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.volumes.snapshots.controller import volume_loop
+    from cloudless.coordinator.volumes.snapshots.external.password_loop import PasswordWatch
     from cloudless.coordinator.volumes.snapshots.keeper_loop import KeeperWatch
-    from cloudless.coordinator.volumes.snapshots.password_loop import PasswordWatch
 
     return [volume_loop(backend.store, rng=random.Random()), PasswordWatch(backend), KeeperWatch(backend.store)]  # noqa: S311
 

@@ -14,8 +14,8 @@ import pytest
 
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import auth_pb2, auth_pb2_grpc, control_pb2, control_pb2_grpc
+from cloudless.coordinator.rpc.connections import probation
 from cloudless.coordinator.rpc.interceptors import failure_limit
-from cloudless.coordinator.rpc.listeners import probation
 from cloudless.core.model import Role
 from cloudless.identity.credentials import Credentials
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators

@@ -35,7 +35,7 @@ APPLY = "/cloudless.api.v1.WorkloadService/ApplyWorkloads"
 LONG = "x" * 100_000
 _LAUNCHER = """
 import sys
-from cloudless.coordinator.rpc.listeners import request_timeout
+from cloudless.coordinator.rpc.connections import request_timeout
 from cloudless.coordinator.rpc.http2 import server, connection, session
 request_timeout.STALL_S = 1.0
 server.CHECK_S = connection.CHECK_S = 0.5

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.coordinator.rpc.listeners import join_downloads
+from cloudless.coordinator.rpc import join_downloads
 from cloudless.core.model import Role
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.upgrade.upload import upload

@@ -13,7 +13,7 @@ import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.core.commands import ReportNode
-from cloudless.coordinator.rpc.listeners.tls_proxy import ProxiedServer
+from cloudless.coordinator.rpc.tls_proxy import ProxiedServer
 from cloudless.core.model import NodeState, Role
 from cloudless.identity.channel import error_from_rpc
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator

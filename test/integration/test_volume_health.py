@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.core.volumes import StoredVolume
-from cloudless.agent.volumes import health, idleness, watched_store
-from cloudless.agent.volumes.disk import filesystems
+from cloudless.agent.volumes import idleness, watched_store
+from cloudless.agent.volumes.disk import filesystems, health
 from cloudless.agent.volumes.watched_store import WatchedStore
 from cloudless.core.model import AssignedVolume
 from cloudless.testing.storage.node_disk import Disk, in_own_mount_namespace, shut_down, write_durably

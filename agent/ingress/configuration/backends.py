@@ -11,11 +11,11 @@ from cloudless.agent.ingress import buckets, private
 from cloudless.agent.ingress.auth import rules as auth
 from cloudless.agent.ingress.auth.checks import Checker
 from cloudless.agent.ingress.configuration import forwarding, middlewares, passthrough, sleep
-from cloudless.agent.ingress.configuration.passwords import Users
 from cloudless.agent.ingress.configuration.paths import DOT_SEGMENT
-from cloudless.agent.ingress.configuration.syntax import literal, network_acl, word
 from cloudless.agent.ingress.endpoints import Endpoints
+from cloudless.agent.ingress.passwords import Users
 from cloudless.agent.ingress.routes import Route
+from cloudless.agent.ingress.syntax import literal, network_acl, word
 from cloudless.resources.ingress.options import ADDRESSES, CREDENTIALS, IngressStickyCookie
 
 UNUSED: Final = "127.0.0.1:1"  # the address of a spare server, which is disabled

@@ -14,10 +14,10 @@ from typing import Final
 from cloudless.agent.ingress.auth import rules as auth
 from cloudless.agent.ingress.configuration import backends, forwarding, frontends, limits, passthrough, scripts, sleep
 from cloudless.agent.ingress.configuration.selection import UNROUTED
-from cloudless.agent.ingress.configuration.syntax import network_acl, word
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener
 from cloudless.agent.ingress.routes import Certificate, Routing
+from cloudless.agent.ingress.syntax import network_acl, word
 from cloudless.resources.ingress.model import TIMEOUT_MS_DEFAULT
 
 MAIN_FILE: Final = "haproxy.cfg"

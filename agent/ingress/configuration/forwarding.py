@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from cloudless.agent.ingress.configuration.syntax import network_acl, substituted
+from cloudless.agent.ingress.syntax import network_acl, substituted
 
 HOST: Final = r"^([[:alnum:]_-][[:alnum:]._-]{0,253}|\[[[:xdigit:]:.]{2,45}\])(:[0-9]{0,5})?$"
 _IS_IPV6: Final = "{ var(txn.client) -m sub : }"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.agent.ingress.configuration.syntax import word
+from cloudless.agent.ingress.syntax import word
 from cloudless.resources.ingress.options import IngressInFlightLimit, IngressRateLimit
 
 IN_FLIGHT_TABLE: Final = "stick-table type binary len 20 size 100k expire 1s store conn_cur"

@@ -11,7 +11,8 @@ from typing import Final
 
 from cloudless.agent.ingress.configuration import limits
 from cloudless.agent.ingress.configuration.paths import DOT_SEGMENT
-from cloudless.agent.ingress.configuration.syntax import (
+from cloudless.agent.ingress.routes import Route
+from cloudless.agent.ingress.syntax import (
     literal,
     matches,
     refuse_undecidable,
@@ -19,7 +20,6 @@ from cloudless.agent.ingress.configuration.syntax import (
     text_acl,
     word,
 )
-from cloudless.agent.ingress.routes import Route
 from cloudless.resources.ingress import options, patterns
 
 # Not text/event-stream, whose events would wait in the compressor.

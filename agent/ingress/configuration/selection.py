@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 from urllib.parse import unquote, unquote_to_bytes
 
-from cloudless.agent.ingress.configuration import syntax
+from cloudless.agent.ingress import syntax
 from cloudless.agent.ingress.routes import Route
 from cloudless.resources.ingress import patterns
 from cloudless.resources.ingress.model import EXACT, PREFIX

@@ -11,9 +11,9 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from cloudless.agent.ingress.configuration.syntax import network_acl, text_acl, word
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.routes import Route
+from cloudless.agent.ingress.syntax import network_acl, text_acl, word
 from cloudless.api.v1.sleep_pb2 import RecentClient
 from cloudless.resources.ingress.monitors import KNOWN_USER_AGENTS
 

@@ -12,7 +12,7 @@ from cloudless.agent.runtime.containerd.volumes import file_trees, volume_files
 from cloudless.agent.runtime.containerd.volumes.volume_files import Files, Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.containers.downward import ReplicaFacts
-from cloudless.core.references import secret_sources
+from cloudless.core.containers.references import secret_sources
 from cloudless.core.rules.file import is_file_volume, path_parts
 from cloudless.core.spec import Container, Volume, VolumeMount
 from cloudless.errors import FailedPrecondition

@@ -19,7 +19,7 @@ from cloudless.agent.runtime.process import memory, records
 from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.references import environment_secrets
+from cloudless.core.containers.references import environment_secrets
 from cloudless.core.rules.file import relative_path_problem
 from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container, SecretVolume

@@ -31,7 +31,8 @@ from cloudless.agent.runtime.service_accounts import CONTAINER_PATH
 from cloudless.agent.runtime_api import ContainerView, FileAccess, Image, ImageBlob, Sandbox, StepDirectory
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
-from cloudless.core.containers import loopback, unsandboxed
+from cloudless.core import unsandboxed
+from cloudless.core.containers import loopback
 from cloudless.core.containers.image_port import choose_port
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.rules.file import path_parts

@@ -17,8 +17,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from cloudless.agent.snapshots import damage
 from cloudless.agent.snapshots.file_cache import boot_id
-from cloudless.agent.snapshots.integrity import damage
 from cloudless.agent.snapshots.integrity.blocks import BLOCK_BYTES, DIGEST_BYTES, GROUP_BYTES, HOLE, digests
 from cloudless.backups.repository.manifest import Parents
 

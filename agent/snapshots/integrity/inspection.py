@@ -21,7 +21,7 @@ from typing import Final
 
 from xxhash import xxh3_64_digest
 
-from cloudless.agent.snapshots.integrity import damage
+from cloudless.agent.snapshots import damage
 from cloudless.agent.snapshots.integrity.blocks import (
     BLOCK_BYTES,
     DIGEST_BYTES,

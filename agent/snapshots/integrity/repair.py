@@ -14,7 +14,8 @@ import signal
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from cloudless.agent.snapshots.integrity import damage, inspection
+from cloudless.agent.snapshots import damage
+from cloudless.agent.snapshots.integrity import inspection
 from cloudless.agent.snapshots.integrity.blocks import BLOCK_BYTES, by_group
 from cloudless.agent.snapshots.integrity.checksums import Checksums, Finding
 from cloudless.agent.snapshots.listing import Listing

@@ -17,10 +17,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.snapshots import moment, notes, reflinks, staging
+from cloudless.agent.snapshots import damage, moment, notes, reflinks, staging
 from cloudless.agent.snapshots.file_cache import file_clock_ns, is_before
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX, Freezer
-from cloudless.agent.snapshots.integrity import blocks, damage, inspection, repair
+from cloudless.agent.snapshots.integrity import blocks, inspection, repair
 from cloudless.agent.snapshots.integrity.checksums import BadBlock, Finding
 from cloudless.agent.snapshots.integrity.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.volumes.disk import filesystems, loop
-from cloudless.agent.volumes.health import FileSystemFailed
-from cloudless.agent.volumes.health import is_writable as is_writable
+from cloudless.agent.volumes.disk.health import FileSystemFailed
+from cloudless.agent.volumes.disk.health import is_writable as is_writable
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.host import linux
 from cloudless.host.trees import remove_tree

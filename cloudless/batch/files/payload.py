@@ -20,7 +20,7 @@ from cloudless.batch.files import mentions, paths, trees
 from cloudless.batch.files.mentions import Mention
 from cloudless.batch.items.inputs import relative_path
 from cloudless.batch.model import MapOptions
-from cloudless.batch.outputs.results import STATE
+from cloudless.batch.state import STATE
 from cloudless.errors import InvalidArgument
 from cloudless.wording import listed
 

@@ -20,11 +20,12 @@ from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.batch.outputs import merge
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.received import Received, parts_of, receive
-from cloudless.batch.outputs.results import STATE, Results, Staged, lay_out
+from cloudless.batch.outputs.results import Results, Staged, lay_out
 from cloudless.batch.pages import Planned
 from cloudless.batch.remote import Remote
 from cloudless.batch.runs import Outcome
 from cloudless.batch.software import missing
+from cloudless.batch.state import STATE
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.wording import listed
 

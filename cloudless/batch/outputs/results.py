@@ -19,9 +19,9 @@ from cloudless.archive import tarstream
 from cloudless.batch.core import batches
 from cloudless.batch.outputs.journal import Journal, Line
 from cloudless.batch.outputs.received import Received, set_date
+from cloudless.batch.state import STATE
 from cloudless.host import portable
 
-STATE: Final = ".cloudless-map"
 _SYNCS_AT_ONCE: Final = 8  # a disk serves them with one flush
 
 

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from cloudless.core.references import config_map_sources, secret_sources
+from cloudless.core.containers.references import config_map_sources, secret_sources
 from cloudless.core.spec import Volume, WorkloadSpec
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE
 

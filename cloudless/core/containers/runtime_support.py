@@ -36,7 +36,8 @@ def refusals(part: object, runtime: str, path: str = "") -> Iterator[tuple[str, 
 
     It skips nested containers and security contexts, which the caller passes separately.
     """
-    for attribute, key, declared in _refusals_by_field(type(part), runtime):
+    cls: type = type(part)
+    for attribute, key, declared in _refusals_by_field(cls, runtime):
         value, place = getattr(part, attribute), f"{path}.{key}"
         yield from ((place + refusal.below, refusal) for refusal in declared if refusal.when(value))
         if isinstance(value, tuple):
@@ -52,12 +53,12 @@ def refusals(part: object, runtime: str, path: str = "") -> Iterator[tuple[str, 
 def _refusals_by_field(cls: type, runtime: str) -> list[tuple[str, str, list[Refused]]]:
     """Returns the attribute, the manifest's key and the refusals of each field of `cls` that has decisions."""
     from cloudless.core.declarations import WORKLOAD_FIELDS
-    from cloudless.core.declarations.support import Refused
+    from cloudless.core.declarations.support import Refused, RuntimeField
 
     found = []
     for field in dataclasses.fields(cls) if cls in WORKLOAD_FIELDS else ():
         declared = WORKLOAD_FIELDS[cls][field.name]
-        if not isinstance(declared, str) and declared.runtimes is not None:
+        if isinstance(declared, RuntimeField):
             decision = getattr(declared.runtimes, runtime)
             decisions = decision if isinstance(decision, list) else [decision]
             refused = [decision for decision in decisions if isinstance(decision, Refused)]

@@ -5,7 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.core import spec
-from cloudless.core.declarations.support import ALL_RUNTIMES, HONOURED, Ignored, Limited, Refused, Runtimes, needs_image
+from cloudless.core.declarations.support import (
+    ALL_RUNTIMES,
+    HONOURED,
+    Ignored,
+    Limited,
+    Refused,
+    RuntimeField,
+    Runtimes,
+    needs_image,
+)
 from cloudless.core.fields import Declarations, Declared
 
 _OTHER_SOURCE: Final = Ignored("it belongs to another source of the program")
@@ -29,30 +38,30 @@ _UNENFORCED_LIMITS: Final = (
 
 FIELDS: Final[Declarations] = {
     spec.Container: {
-        "name": Declared("Name within the replica.", runtimes=ALL_RUNTIMES),
-        "image": Declared(
+        "name": RuntimeField("Name within the replica.", runtimes=ALL_RUNTIMES),
+        "image": RuntimeField(
             "Image to run, as registry/name:tag or registry/name@sha256:digest; or give a process.",
             runtimes=needs_image(_OTHER_SOURCE, proot=HONOURED),
         ),
-        "process": Declared(
+        "process": RuntimeField(
             "Program and arguments to run on the device itself, without a container; or give an image.",
             runtimes=Runtimes(containerd=_OTHER_SOURCE, proot=_OTHER_SOURCE, process=HONOURED, wasm=_OTHER_SOURCE),
         ),
-        "command": Declared(
+        "command": RuntimeField(
             "Replaces the image's entrypoint.",
             if_empty="the image's own applies",
             runtimes=needs_image(_OTHER_SOURCE, proot=HONOURED),
         ),
-        "init": Declared(
+        "init": RuntimeField(
             "Whether an init runs as process 1, to forward signals and reap orphaned processes.",
             runtimes=needs_image(_NEVER_PROCESS_1, proot=_NEVER_PROCESS_1),
         ),
-        "args": Declared(
+        "args": RuntimeField(
             "Replaces the image's arguments.",
             if_empty="the image's own apply, unless command is set",
             runtimes=Runtimes(containerd=HONOURED, proot=HONOURED, process=_OTHER_SOURCE, wasm=HONOURED),
         ),
-        "working_dir": Declared(
+        "working_dir": RuntimeField(
             "Working directory; the image's by default.",
             if_empty="the image's own applies",
             runtimes=Runtimes(
@@ -62,8 +71,8 @@ FIELDS: Final[Declarations] = {
                 wasm=Ignored("a module sees only /data and its secrets"),
             ),
         ),
-        "env": Declared("Environment variables.", runtimes=ALL_RUNTIMES),
-        "ports": Declared(
+        "env": RuntimeField("Environment variables.", runtimes=ALL_RUNTIMES),
+        "ports": RuntimeField(
             "Ports that the container listens on.",
             runtimes=Runtimes(
                 containerd=HONOURED,
@@ -72,16 +81,16 @@ FIELDS: Final[Declarations] = {
                 wasm=Refused("a module has no network", "remove the ports or the module"),
             ),
         ),
-        "resources": Declared("Resource requests and limits.", runtimes=ALL_RUNTIMES),
-        "startup_probe": Declared(
+        "resources": RuntimeField("Resource requests and limits.", runtimes=ALL_RUNTIMES),
+        "startup_probe": RuntimeField(
             "Until it succeeds, the other probes wait; when it fails, the container restarts.", runtimes=_PROBE
         ),
-        "liveness_probe": Declared("When it fails, the container restarts.", runtimes=_PROBE),
-        "readiness_probe": Declared("While it fails, the replica is not ready.", runtimes=_PROBE),
-        "security_context": Declared(
+        "liveness_probe": RuntimeField("When it fails, the container restarts.", runtimes=_PROBE),
+        "readiness_probe": RuntimeField("While it fails, the replica is not ready.", runtimes=_PROBE),
+        "security_context": RuntimeField(
             "Security settings of this container, which override the workload's.", runtimes=ALL_RUNTIMES
         ),
-        "image_pull_policy": Declared(
+        "image_pull_policy": RuntimeField(
             "When to pull the image: Always, IfNotPresent or Never. The default is Always for :latest and for a name "
             "without a tag or digest, otherwise IfNotPresent. A cached image is used if the registry is unreachable. "
             "A tag is resolved once for each generation.",
@@ -92,58 +101,58 @@ FIELDS: Final[Declarations] = {
                 wasm=HONOURED,
             ),
         ),
-        "module": Declared(
+        "module": RuntimeField(
             "WebAssembly module, by the name that it was imported under. A container may name an image, a module and "
             "a process; it uses the first of them that its device supports.",
             runtimes=Runtimes(containerd=_OTHER_SOURCE, proot=_OTHER_SOURCE, process=_OTHER_SOURCE, wasm=HONOURED),
         ),
-        "volume_mounts": Declared(
+        "volume_mounts": RuntimeField(
             "Volumes to mount in the container.",
             runtimes=needs_image(Limited("only some kinds of volumes can be mounted"), proot=HONOURED),
         ),
-        "env_from": Declared(
+        "env_from": RuntimeField(
             "Config maps and secrets whose keys become variables; later ones and env override earlier ones.",
             runtimes=ALL_RUNTIMES,
         ),
-        "substitution": Declared(
+        "substitution": RuntimeField(
             "How $(NAME) is replaced. Kubernetes: in command, args and env, from earlier variables, and $$ is a "
             "literal $. None: not at all. When left out: in env, from the fabric's variables and from secrets.",
             runtimes=ALL_RUNTIMES,
         ),
-        "health_check": Declared(
+        "health_check": RuntimeField(
             "A Docker health check, instead of a readiness probe; {} uses the image's HEALTHCHECK.",
             runtimes=_RUNS_COMMANDS,
         ),
-        "post_start": Declared(
+        "post_start": RuntimeField(
             "Actions to run in order after each start; the container is restarted if one fails.",
             runtimes=_RUNS_COMMANDS,
         ),
-        "pre_stop": Declared(
+        "pre_stop": RuntimeField(
             "Actions to run in order before the container is stopped, instead of termination.preStop.",
             runtimes=_RUNS_COMMANDS,
         ),
-        "stop_signal": Declared(
+        "stop_signal": RuntimeField(
             "Signal that stops the container, such as SIGINT; the image's STOPSIGNAL by default.",
             if_empty="the image's own applies",
             runtimes=needs_image(Refused(), proot=HONOURED),
         ),
-        "stdin": Declared(
+        "stdin": RuntimeField(
             "Whether standard input stays open, so that a shell keeps running.",
             runtimes=needs_image(Refused(), proot=Refused("stdin or tty")),
         ),
-        "tty": Declared(
+        "tty": RuntimeField(
             "Whether the container has a terminal, whose output goes to the log.",
             runtimes=needs_image(Refused(), proot=Refused("stdin or tty")),
         ),
-        "ulimits": Declared(
+        "ulimits": RuntimeField(
             "Resource limits of its processes. It does not start on a node that cannot grant them.",
             runtimes=needs_image(Refused(), proot=HONOURED),
         ),
-        "devices": Declared(
+        "devices": RuntimeField(
             "Devices of the node to pass to the container.",
             runtimes=needs_image(Refused(remedy="leave them out, or use only an image"), proot=Refused("devices")),
         ),
-        "sidecar": Declared(
+        "sidecar": RuntimeField(
             "For an init container: whether it keeps running beside the containers, instead of running to completion.",
             runtimes=ALL_RUNTIMES,
         ),
@@ -165,10 +174,10 @@ FIELDS: Final[Declarations] = {
         "optional": "Whether to leave the variable unset if the secret or the key is missing, instead of waiting.",
     },
     spec.ContainerPort: {
-        "name": Declared("Name that probes may use: at most 15 of a-z, 0-9 and -.", runtimes=ALL_RUNTIMES),
-        "container_port": Declared("Number, 1 to 65535.", runtimes=ALL_RUNTIMES),
-        "protocol": Declared("TCP or UDP.", runtimes=ALL_RUNTIMES),
-        "host_port": Declared(
+        "name": RuntimeField("Name that probes may use: at most 15 of a-z, 0-9 and -.", runtimes=ALL_RUNTIMES),
+        "container_port": RuntimeField("Number, 1 to 65535.", runtimes=ALL_RUNTIMES),
+        "protocol": RuntimeField("TCP or UDP.", runtimes=ALL_RUNTIMES),
+        "host_port": RuntimeField(
             "Port of the node that forwards to this port; 0 for none.",
             runtimes=Runtimes(
                 containerd=HONOURED,
@@ -179,11 +188,11 @@ FIELDS: Final[Declarations] = {
         ),
     },
     spec.Resources: {
-        "requests": Declared(
+        "requests": RuntimeField(
             "Resources reserved on the node; a request defaults to the limit if only that is set.",
             runtimes=ALL_RUNTIMES,
         ),
-        "limits": Declared(
+        "limits": RuntimeField(
             "Maximum resources that the container may use.",
             runtimes=needs_image(
                 [
@@ -198,7 +207,7 @@ FIELDS: Final[Declarations] = {
                 proot=[Refused(f"limits.{key}", when=is_set) for key, is_set in _UNENFORCED_LIMITS],
             ),
         ),
-        "unlimited": Declared(
+        "unlimited": RuntimeField(
             "Whether to apply no default memory and process limit. The container is then bounded by what the node's "
             "owner lends, and is evicted first.",
             runtimes=ALL_RUNTIMES,

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Final
 
 from cloudless.core import spec
-from cloudless.core.declarations.support import HONOURED, Ignored, Limited, Refused, Runtimes, needs_image
-from cloudless.core.fields import Declarations, Declared
+from cloudless.core.declarations.support import HONOURED, Ignored, Limited, Refused, RuntimeField, Runtimes, needs_image
+from cloudless.core.fields import Declarations
 
 _USER_ID: Final = needs_image(Limited("root is refused, and another user needs an agent that is root"), proot=HONOURED)
 _NEEDS_LANDLOCK: Final = Limited("it needs Landlock")
@@ -30,88 +30,88 @@ _PROFILE: Final = needs_image(
 
 FIELDS: Final[Declarations] = {
     spec.SecurityContext: {
-        "run_as_non_root": Declared(
+        "run_as_non_root": RuntimeField(
             "Refuse to run as user 0.",
             runtimes=needs_image(Ignored("the program never runs with the rights of root"), proot=HONOURED),
         ),
-        "run_as_user": Declared("User id to run as; the image's own when left out.", runtimes=_USER_ID),
-        "run_as_group": Declared("Group id to run as.", runtimes=_USER_ID),
-        "read_only_root_filesystem": Declared(
+        "run_as_user": RuntimeField("User id to run as; the image's own when left out.", runtimes=_USER_ID),
+        "run_as_group": RuntimeField("Group id to run as.", runtimes=_USER_ID),
+        "read_only_root_filesystem": RuntimeField(
             "Mount the container's root read-only.", runtimes=needs_image(_NEEDS_LANDLOCK, proot=_NEEDS_LANDLOCK)
         ),
-        "capabilities": Declared(
+        "capabilities": RuntimeField(
             "Linux capabilities; a short safe list by default.",
             runtimes=needs_image(
                 Limited("the node refuses most added capabilities"),
                 proot=Limited("those that reach the host are refused"),
             ),
         ),
-        "privileged": Declared(
+        "privileged": RuntimeField(
             "Full access to the host and its devices, if policies and the device's owner allow it.",
             runtimes=needs_image(Refused("{runtime} cannot be privileged"), proot=Refused("privileged")),
         ),
-        "host_network": Declared(
+        "host_network": RuntimeField(
             "Use the host's network namespace, so every port is a host port. Applies to the whole workload.",
             runtimes=needs_image(_HOST_NAMESPACE, proot=Refused("hostNetwork")),
         ),
-        "seccomp_profile": Declared("Seccomp profile; RuntimeDefault when left out.", runtimes=_PROFILE),
-        "app_armor_profile": Declared(
+        "seccomp_profile": RuntimeField("Seccomp profile; RuntimeDefault when left out.", runtimes=_PROFILE),
+        "app_armor_profile": RuntimeField(
             "AppArmor profile; if set, only devices that have it are used.", runtimes=_PROFILE
         ),
-        "runtime_class_name": Declared(
+        "runtime_class_name": RuntimeField(
             "runc, crun, gvisor, kata, firecracker or process; runc for images when left out.",
             if_empty="the default runtime applies",
             runtimes=Runtimes(containerd=HONOURED, proot=Refused("a runtime class"), process=HONOURED, wasm=HONOURED),
         ),
-        "host_pid": Declared(
+        "host_pid": RuntimeField(
             "Use the host's PID namespace.", runtimes=needs_image(_HOST_NAMESPACE, proot=Refused("hostPID"))
         ),
-        "host_ipc": Declared(
+        "host_ipc": RuntimeField(
             "Use the host's IPC namespace (shared memory and message queues).",
             runtimes=needs_image(_HOST_NAMESPACE, proot=Refused("hostIPC")),
         ),
-        "se_linux_options": Declared(
+        "se_linux_options": RuntimeField(
             "SELinux label; if set, only devices that have SELinux are used.",
             runtimes=needs_image(
                 Refused("{runtime} does not support SELinux options"), proot=Refused("an SELinux label")
             ),
         ),
-        "host_users": Declared(
+        "host_users": RuntimeField(
             "False runs the replica in a user namespace, so its root user is unprivileged on the host.",
             runtimes=needs_image(
                 Refused(_HOST_NAMESPACE.message, when=lambda value: value is False),
                 proot=Refused("hostUsers: false", when=lambda value: value is False),
             ),
         ),
-        "sysctls": Declared(
+        "sysctls": RuntimeField(
             "Namespaced kernel parameters; network parameters apply to all containers of the replica.",
             runtimes=needs_image(Refused(), proot=Refused("sysctls")),
         ),
-        "user": Declared(
+        "user": RuntimeField(
             "User to run as, by a name in the image's /etc/passwd, instead of runAsUser.",
             if_empty="the image's user applies",
             runtimes=needs_image(
                 Refused("{runtime} has no image in which to look up a user", "use runAsUser"), proot=HONOURED
             ),
         ),
-        "group": Declared(
+        "group": RuntimeField(
             "Group to run as, by a name in the image's /etc/group, instead of runAsGroup.",
             if_empty="the image's user applies",
             runtimes=needs_image(
                 Refused("{runtime} has no image in which to look up a group", "use runAsGroup"), proot=HONOURED
             ),
         ),
-        "supplemental_groups": Declared(
+        "supplemental_groups": RuntimeField(
             "Additional groups, by number or by a name in the image's /etc/group.",
             runtimes=needs_image(Refused("{runtime} does not support additional groups"), proot=_ONE_USER),
         ),
-        "allow_unsandboxed": Declared(
+        "allow_unsandboxed": RuntimeField(
             "Let the image run under proot, which is no sandbox, on a node without containers.",
             runtimes=Runtimes(
                 containerd=_ONLY_FOR_PROOT, proot=HONOURED, process=_ONLY_FOR_PROOT, wasm=_ONLY_FOR_PROOT
             ),
         ),
-        "fs_group": Declared(
+        "fs_group": RuntimeField(
             "Group that owns the replica's volumes and that its processes are members of.",
             runtimes=needs_image(Refused(when=lambda group: group is not None), proot=_ONE_USER),
         ),

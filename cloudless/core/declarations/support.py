@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+from cloudless.core.fields import Declared
+
 
 class Honoured(NamedTuple):
     """The field has its documented effect, or the scheduler avoids the nodes on which it would not."""
@@ -48,6 +50,14 @@ class Runtimes(NamedTuple):
     proot: Decision
     process: Decision
     wasm: Decision
+
+
+class RuntimeField(Declared):
+    """Declares a field that runtimes read, with what each of them does with it."""
+
+    def __init__(self, description: str, *, runtimes: Runtimes, if_empty: str = "") -> None:
+        super().__init__(description, if_empty=if_empty)
+        self.runtimes = runtimes
 
 
 HONOURED: Final = Honoured()

@@ -5,7 +5,15 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.core import spec
-from cloudless.core.declarations.support import ALL_RUNTIMES, HONOURED, Limited, Refused, Runtimes, needs_image
+from cloudless.core.declarations.support import (
+    ALL_RUNTIMES,
+    HONOURED,
+    Limited,
+    Refused,
+    RuntimeField,
+    Runtimes,
+    needs_image,
+)
 from cloudless.core.fields import Declarations, Declared
 
 _NOT_MOUNTED: Final = Limited("the workload may have such a volume, but this container cannot mount it")
@@ -16,20 +24,20 @@ _SUB_PATH: Final = needs_image(
 
 FIELDS: Final[Declarations] = {
     spec.Volume: {
-        "name": Declared("Name that mounts refer to.", runtimes=ALL_RUNTIMES),
-        "ephemeral": Declared(
+        "name": RuntimeField("Name that mounts refer to.", runtimes=ALL_RUNTIMES),
+        "ephemeral": RuntimeField(
             "A directory that starts empty and is deleted with the replica.", runtimes=_NOT_IN_MODULES
         ),
-        "config": Declared("Files whose contents are given in the manifest.", runtimes=_NOT_IN_MODULES),
-        "secret": Declared(
+        "config": RuntimeField("Files whose contents are given in the manifest.", runtimes=_NOT_IN_MODULES),
+        "secret": RuntimeField(
             "A file for each key of a secret, in memory and never on the node's disk.", runtimes=ALL_RUNTIMES
         ),
-        "persistent": Declared(
+        "persistent": RuntimeField(
             "A Volume resource, which keeps its data when replicas are replaced and pins them to its node.",
             runtimes=needs_image(_NOT_MOUNTED, proot=Refused("persistent volumes")),
         ),
-        "config_map": Declared("A file for each key of a config map.", runtimes=_NOT_IN_MODULES),
-        "projected": Declared(
+        "config_map": RuntimeField("A file for each key of a config map.", runtimes=_NOT_IN_MODULES),
+        "projected": RuntimeField(
             "Files from config maps, secrets and the downward API in one directory.",
             runtimes=Runtimes(
                 containerd=HONOURED,
@@ -38,7 +46,7 @@ FIELDS: Final[Declarations] = {
                 wasm=_NOT_MOUNTED,
             ),
         ),
-        "host_path": Declared(
+        "host_path": RuntimeField(
             "A path on the node, if its owner lists it.",
             runtimes=needs_image(_NOT_MOUNTED, proot=Refused("host paths")),
         ),
@@ -56,31 +64,31 @@ FIELDS: Final[Declarations] = {
         "optional": "Whether the volume is empty if its source is missing, instead of the replica waiting.",
     },
     spec.EphemeralVolume: {
-        "size_limit_bytes": Declared(
+        "size_limit_bytes": RuntimeField(
             "Maximum size; limited only by the device's disk when left out.",
             if_empty="there is no limit",
             runtimes=needs_image(_NOT_MOUNTED, proot=Refused("a volume's sizeLimit")),
         ),
-        "from_image": Declared(
+        "from_image": RuntimeField(
             "Whether it starts as a copy of the image's directory at its mount path.",
             runtimes=needs_image(_NOT_MOUNTED, proot=HONOURED),
         ),
-        "memory": Declared(
+        "memory": RuntimeField(
             "Whether it is a tmpfs, whose contents count as the replica's memory.",
             runtimes=needs_image(_NOT_MOUNTED, proot=Refused("volumes in memory")),
         ),
-        "mode": Declared(
+        "mode": RuntimeField(
             "Permissions of its root directory; 0777 when left out, or 1777 in memory.",
             if_empty="the default mode applies",
             runtimes=_NOT_IN_MODULES,
         ),
     },
     spec.VolumeMount: {
-        "name": Declared("Name of one of the workload's volumes.", runtimes=ALL_RUNTIMES),
-        "mount_path": Declared(
+        "name": RuntimeField("Name of one of the workload's volumes.", runtimes=ALL_RUNTIMES),
+        "mount_path": RuntimeField(
             "Mount path in the container. A subPath of a persistent volume may be mounted at /.", runtimes=ALL_RUNTIMES
         ),
-        "read_only": Declared(
+        "read_only": RuntimeField(
             "Whether the mount is read-only.",
             runtimes=Runtimes(
                 containerd=HONOURED,
@@ -89,8 +97,10 @@ FIELDS: Final[Declarations] = {
                 wasm=HONOURED,
             ),
         ),
-        "sub_path": Declared("File or directory within the volume to mount, instead of its root.", runtimes=_SUB_PATH),
-        "sub_path_expr": Declared(
+        "sub_path": RuntimeField(
+            "File or directory within the volume to mount, instead of its root.", runtimes=_SUB_PATH
+        ),
+        "sub_path_expr": RuntimeField(
             "Like subPath, with $(NAME) replaced by the container's variables.", runtimes=_SUB_PATH
         ),
     },

@@ -5,7 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.core import spec
-from cloudless.core.declarations.support import ALL_RUNTIMES, HONOURED, Ignored, Limited, Refused, Runtimes, needs_image
+from cloudless.core.declarations.support import (
+    ALL_RUNTIMES,
+    HONOURED,
+    Ignored,
+    Limited,
+    Refused,
+    RuntimeField,
+    Runtimes,
+    needs_image,
+)
 from cloudless.core.fields import Declarations, Declared
 
 _IMAGE_ONLY: Final = Refused("{key} applies only to containers with an image", "remove it")
@@ -28,98 +37,104 @@ FIELDS: Final[Declarations] = {
         "annotations": "Free-form metadata; the fabric reads cloudless.dev/change-cause and cloudless.dev/rebalance.",
     },
     spec.WorkloadSpec: {
-        "type": Declared(
+        "type": RuntimeField(
             "service keeps a number of replicas running, and system one on each matching node; job and cron run to "
             "completion.",
             runtimes=ALL_RUNTIMES,
         ),
-        "replicas": Declared("Number of replicas of a service, 0 to 10000.", runtimes=ALL_RUNTIMES),
-        "priority": Declared(
+        "replicas": RuntimeField("Number of replicas of a service, 0 to 10000.", runtimes=ALL_RUNTIMES),
+        "priority": RuntimeField(
             "Scheduling priority, 0 to 100; preemption needs a difference of at least 10.", runtimes=ALL_RUNTIMES
         ),
-        "containers": Declared(
+        "containers": RuntimeField(
             "The containers of a replica: one or more, which share its network.", runtimes=ALL_RUNTIMES
         ),
-        "share_process_namespace": Declared(
+        "share_process_namespace": RuntimeField(
             "Whether the containers of a replica can see and signal each other's processes.",
             runtimes=needs_image(
                 Limited("it is refused if any container, also an init container, names one"),
                 proot=Refused("shareProcessNamespace"),
             ),
         ),
-        "shm_size_bytes": Declared(
+        "shm_size_bytes": RuntimeField(
             "Size of /dev/shm, which the containers of a replica share; 64Mi when left out.",
             if_empty="the size is 64Mi",
             runtimes=needs_image(_NO_OWN_SHM, proot=_NO_OWN_SHM),
         ),
-        "placement": Declared("Placement constraints and preferences.", runtimes=ALL_RUNTIMES),
-        "restart_policy": Declared("Whether and when a container is restarted after it exits.", runtimes=ALL_RUNTIMES),
-        "rollout": Declared("How replicas are replaced when the spec changes.", runtimes=ALL_RUNTIMES),
-        "disruption": Declared("Failover behaviour while a node is unreachable.", runtimes=ALL_RUNTIMES),
-        "termination": Declared("How a replica is stopped.", runtimes=ALL_RUNTIMES),
-        "security_context": Declared(
+        "placement": RuntimeField("Placement constraints and preferences.", runtimes=ALL_RUNTIMES),
+        "restart_policy": RuntimeField(
+            "Whether and when a container is restarted after it exits.", runtimes=ALL_RUNTIMES
+        ),
+        "rollout": RuntimeField("How replicas are replaced when the spec changes.", runtimes=ALL_RUNTIMES),
+        "disruption": RuntimeField("Failover behaviour while a node is unreachable.", runtimes=ALL_RUNTIMES),
+        "termination": RuntimeField("How a replica is stopped.", runtimes=ALL_RUNTIMES),
+        "security_context": RuntimeField(
             "Security settings of all containers; a container's own context overrides them.", runtimes=ALL_RUNTIMES
         ),
-        "schedule": Declared("When a workload of type cron runs.", runtimes=ALL_RUNTIMES),
-        "completion": Declared("Completions, parallelism and deadlines of a job or cron run.", runtimes=ALL_RUNTIMES),
-        "volumes": Declared("Volumes that the containers of a replica can mount.", runtimes=ALL_RUNTIMES),
-        "image_pull_secrets": Declared(
+        "schedule": RuntimeField("When a workload of type cron runs.", runtimes=ALL_RUNTIMES),
+        "completion": RuntimeField(
+            "Completions, parallelism and deadlines of a job or cron run.", runtimes=ALL_RUNTIMES
+        ),
+        "volumes": RuntimeField("Volumes that the containers of a replica can mount.", runtimes=ALL_RUNTIMES),
+        "image_pull_secrets": RuntimeField(
             "Secrets with credentials for the registries of its images.",
             runtimes=Runtimes(
                 containerd=HONOURED, proot=HONOURED, process=Ignored("a process has no image to pull"), wasm=HONOURED
             ),
         ),
-        "egress": Declared(
+        "egress": RuntimeField(
             "Allowed destinations outside the fabric; unrestricted when left out.",
             runtimes=needs_image(
                 Limited("it is refused unless every container also has an image"), proot=Refused("egress rules")
             ),
         ),
-        "init_containers": Declared(
+        "init_containers": RuntimeField(
             "Containers that run to completion, in order, before the containers of a replica start.",
             runtimes=ALL_RUNTIMES,
         ),
-        "ordinals": Declared(
+        "ordinals": RuntimeField(
             "Gives the replicas of a service stable numbers and names; {} starts at 0.", runtimes=ALL_RUNTIMES
         ),
-        "depends_on": Declared("Workloads that must be started, ready or completed first.", runtimes=ALL_RUNTIMES),
-        "replica_labels": Declared(
+        "depends_on": RuntimeField("Workloads that must be started, ready or completed first.", runtimes=ALL_RUNTIMES),
+        "replica_labels": RuntimeField(
             "Labels by which services, affinity and network policies select the replicas; the workload's labels when "
             "left out.",
             if_empty="the workload's labels apply",
             runtimes=ALL_RUNTIMES,
         ),
-        "replica_annotations": Declared(
+        "replica_annotations": RuntimeField(
             "Annotations of the replicas, for the downward API. A change replaces the replicas.", runtimes=ALL_RUNTIMES
         ),
-        "hostname": Declared(
+        "hostname": RuntimeField(
             "Host name of the replicas; the replica's name when left out.",
             if_empty="the replica's name applies",
             runtimes=needs_image(_IMAGE_ONLY, proot=HONOURED),
         ),
-        "subdomain": Declared(
+        "subdomain": RuntimeField(
             "Name of a headless service under which each replica resolves as HOSTNAME.SUBDOMAIN.",
             runtimes=needs_image(_IMAGE_ONLY, proot=HONOURED),
         ),
-        "service_account": Declared(
+        "service_account": RuntimeField(
             "Service account in the same namespace, whose API token the replicas get.", runtimes=_NEEDS_NETWORK
         ),
-        "bucket": Declared(
+        "bucket": RuntimeField(
             "Bucket whose S3 endpoint and access key the containers get, in the usual AWS_* variables.",
             runtimes=_NEEDS_NETWORK,
         ),
-        "batch": Declared(
+        "batch": RuntimeField(
             "Read-only: the batch step of a workflow whose items these replicas take.", runtimes=ALL_RUNTIMES
         ),
-        "step": Declared("Read-only: the attempt of a workflow's step that this job runs.", runtimes=ALL_RUNTIMES),
-        "domainname": Declared(
+        "step": RuntimeField("Read-only: the attempt of a workflow's step that this job runs.", runtimes=ALL_RUNTIMES),
+        "domainname": RuntimeField(
             "NIS domain name of the replicas.",
             runtimes=needs_image(_IMAGE_ONLY, proot=Ignored("it has no UTS namespace")),
         ),
-        "host_aliases": Declared(
+        "host_aliases": RuntimeField(
             "Additional entries of /etc/hosts.", runtimes=needs_image(_IMAGE_ONLY, proot=_FIXED_NAME_FILES)
         ),
-        "dns": Declared("Additional resolver settings.", runtimes=needs_image(_IMAGE_ONLY, proot=_FIXED_NAME_FILES)),
+        "dns": RuntimeField(
+            "Additional resolver settings.", runtimes=needs_image(_IMAGE_ONLY, proot=_FIXED_NAME_FILES)
+        ),
     },
     spec.Egress: {"allow": "Allowed networks and host names; an empty list denies all."},
     spec.EgressRule: {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from cloudless.core.references import secret_sources
+from cloudless.core.containers.references import secret_sources
 from cloudless.core.rules.file import (
     file_volume_violations,
     is_file_volume,

@@ -18,12 +18,13 @@ from cloudless.coordinator.access.api_tokens.state import (
     not_found,
 )
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
-from cloudless.coordinator.rpc import listing, origin
+from cloudless.coordinator.rpc import origin
 from cloudless.coordinator.rpc.access import ANY_USER, IN_PERSON
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import Principal, current
-from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import Collection
 from cloudless.coordinator.rpc.validation import ttl_violations, user_violations
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.core.replacing import replace

@@ -24,9 +24,9 @@ from cloudless.coordinator.access.login.provider import Provider, misconfigured,
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.connections.sources import source_of
 from cloudless.coordinator.rpc.method import LOCAL, READ, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.published_console import console_hosts
-from cloudless.coordinator.rpc.sources import source_of
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unauthenticated
 from cloudless.resources.ingress.authentication import CALLBACK_PATH

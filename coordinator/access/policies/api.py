@@ -21,7 +21,6 @@ from cloudless.coordinator.access.core.policy.signing import signatures_of
 from cloudless.coordinator.access.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.access.policies.state import TABLE, DeletePolicy, PutPolicy
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
     administer,
     in_filter,
@@ -31,8 +30,9 @@ from cloudless.coordinator.rpc.access import (
 )
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import Collection
 from cloudless.coordinator.rpc.request_reading import check_parts, expected_revision, read
 from cloudless.coordinator.rpc.services.workload.admission import role_in
 from cloudless.core.model import Role

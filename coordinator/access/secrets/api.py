@@ -15,7 +15,6 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
     in_filter,
     in_metadata,
@@ -26,8 +25,9 @@ from cloudless.coordinator.rpc.access import (
 )
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import Collection
 from cloudless.coordinator.rpc.request_reading import check_parts, expected_revision
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace

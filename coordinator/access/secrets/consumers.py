@@ -11,7 +11,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.workloads.core.image_digests import digests_of
-from cloudless.core.references import secret_names
+from cloudless.core.containers.references import secret_names
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret
 from cloudless.core.spec import WorkloadSpec

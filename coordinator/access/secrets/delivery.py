@@ -19,8 +19,8 @@ from cloudless.coordinator.rpc.method import LOCAL, READ, Audit, Method, Service
 from cloudless.coordinator.volumes.core.inventory import share_secrets
 from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
 from cloudless.coordinator.workloads.core.start_obstacles import pulls_ahead_with
+from cloudless.core.containers.references import secret_names
 from cloudless.core.nodes import offline_boot
-from cloudless.core.references import secret_names
 from cloudless.core.secret import REGISTRY, Secret, SecretRecord
 from cloudless.core.syntax import registry_credentials
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied

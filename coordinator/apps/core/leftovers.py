@@ -9,7 +9,7 @@ from cloudless.coordinator.apps.core.history import kept_revisions
 from cloudless.coordinator.apps.core.members import Members, Name, metadata_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.schedules import schedules_in
-from cloudless.core import references
+from cloudless.core.containers import references
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.syntax.label_matching import replica_labels, selects
 from cloudless.resources.app.model import App

@@ -11,7 +11,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.restore_points import copy_place, is_whole, points_of, snapshot_of
 from cloudless.coordinator.volumes.core.snapshots import is_restorable, restored_at_ms
-from cloudless.core import references
+from cloudless.core.containers import references
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.app.model import App

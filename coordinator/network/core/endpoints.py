@@ -15,7 +15,8 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.topology import value_of
 from cloudless.coordinator.network.core.address_owners import has_address
 from cloudless.coordinator.workloads.core.waking import sleep_of_service
-from cloudless.core.containers import loopback, relayed, unsandboxed
+from cloudless.core import unsandboxed
+from cloudless.core.containers import loopback, relayed
 from cloudless.core.containers.image_port import IMAGE_PORT, image_port
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.nodes.node_ports import opens_node_ports

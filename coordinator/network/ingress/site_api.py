@@ -16,9 +16,9 @@ from cloudless.coordinator.network.ingress import site_codes
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.connections.sources import peer_name, source_of
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.published_console import require_ingress_node
-from cloudless.coordinator.rpc.sources import peer_name, source_of
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, PermissionDenied

@@ -25,11 +25,11 @@ from cloudless.coordinator.network.core.endpoints import (
 )
 from cloudless.coordinator.network.services.node_ports import require_addresses
 from cloudless.coordinator.network.services.state import TABLE, DeleteService, PutService
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import Named, namespace_or_default
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
+from cloudless.coordinator.rpc.records import listing
 from cloudless.coordinator.rpc.request_reading import expected_revision
 from cloudless.core.model import Role
 from cloudless.core.rules import defaults

@@ -15,12 +15,12 @@ from cloudless.coordinator.notifications.core.alert import (
     alerts_of,
     silences_of,
 )
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import BaseHandlers, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import NODES
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import NODES
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.problems.model import FABRIC_KINDS, NAMESPACED_KINDS

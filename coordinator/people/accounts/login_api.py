@@ -25,8 +25,8 @@ from cloudless.coordinator.people.second_factors import state as factors
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.connections.sources import source_of
 from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
-from cloudless.coordinator.rpc.sources import source_of
 from cloudless.core.model import CredentialUse
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import Unauthenticated

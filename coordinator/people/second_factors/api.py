@@ -15,8 +15,8 @@ from cloudless.coordinator.people.second_factors import state as factors
 from cloudless.coordinator.rpc.access import ADMIN_IN_PERSON, IN_PERSON
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.connections.sources import source_of
 from cloudless.coordinator.rpc.method import WRITE, Method
-from cloudless.coordinator.rpc.sources import source_of
 from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 

@@ -12,8 +12,8 @@ from google.protobuf.message import Message
 
 from cloudless.aio import work_pool
 from cloudless.coordinator.rpc.call import ANONYMOUS, current
+from cloudless.coordinator.rpc.connections import request_timeout
 from cloudless.coordinator.rpc.gateway.manifests import YAML, fill_manifests
-from cloudless.coordinator.rpc.listeners import request_timeout
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
 from cloudless.request_size import WORKLOAD_BYTES_MAX, check_request_size

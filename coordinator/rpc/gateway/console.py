@@ -17,12 +17,12 @@ from cloudless.console.host import Api
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.rpc.access import API, DEFAULT_NAMESPACE
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.connections.sources import peer_name
 from cloudless.coordinator.rpc.gateway import inner_calls
 from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.interceptors.authentication import Authentication
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
-from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import REQUEST_AGE_METADATA, REQUEST_ID_METADATA, ServerCertificate

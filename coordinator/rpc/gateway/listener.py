@@ -25,17 +25,17 @@ from google.protobuf.message import Message
 from cloudless.console.server import Console
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.call import Unread
+from cloudless.coordinator.rpc.connections import addresses
+from cloudless.coordinator.rpc.connections.probation import Probation
+from cloudless.coordinator.rpc.connections.sources import peer_name
 from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, filled
 from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.gateway.foreign import ForeignGateway, api_at
 from cloudless.coordinator.rpc.gateway.manifests import YAML, warning_headers
 from cloudless.coordinator.rpc.gateway.routes import find
 from cloudless.coordinator.rpc.interceptors.authentication import Authentication
-from cloudless.coordinator.rpc.listeners import addresses
-from cloudless.coordinator.rpc.listeners.probation import Probation
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
-from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import IDEMPOTENCY_KEY_METADATA, REQUEST_ID_METADATA, ServerCertificate

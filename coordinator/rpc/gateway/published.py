@@ -5,12 +5,12 @@ from __future__ import annotations
 from aiohttp import web
 
 from cloudless.console.server import Console
+from cloudless.coordinator.rpc.connections.sources import peer_name
 from cloudless.coordinator.rpc.gateway.console import CoordinatorHost
 from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.gateway.foreign import ForeignGateway, load
 from cloudless.coordinator.rpc.gateway.listener import aiohttp_logger
 from cloudless.coordinator.rpc.services.published_console import console_hosts, publishes_webhook
-from cloudless.coordinator.rpc.sources import peer_name
 
 
 class PublishedHost(CoordinatorHost):

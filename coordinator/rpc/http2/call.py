@@ -14,9 +14,9 @@ import msgspec
 import structlog
 
 from cloudless.coordinator.rpc.call import Unread
+from cloudless.coordinator.rpc.connections import probation, request_timeout
 from cloudless.coordinator.rpc.http2 import metadata
 from cloudless.coordinator.rpc.http2.metadata import Head
-from cloudless.coordinator.rpc.listeners import probation, request_timeout
 
 log = structlog.get_logger(__name__)
 

@@ -12,13 +12,13 @@ from typing import Any, Final, NamedTuple, Protocol, cast
 import grpc
 
 from cloudless.coordinator.rpc import failures
+from cloudless.coordinator.rpc.connections import request_timeout
+from cloudless.coordinator.rpc.connections.sources import peer_name
 from cloudless.coordinator.rpc.http2 import metadata, session
 from cloudless.coordinator.rpc.http2.call import Method, ServerCall
 from cloudless.coordinator.rpc.http2.metadata import Head
 from cloudless.coordinator.rpc.http2.partial import PartialMessage, PartialMessages
 from cloudless.coordinator.rpc.http2.session import UNARY, Record, Session
-from cloudless.coordinator.rpc.listeners import request_timeout
-from cloudless.coordinator.rpc.sources import peer_name
 
 CHECK_S: Final = 5.0
 # Consecutive checks without received data. After ten seconds the peer is pinged, which also keeps NAT mappings alive; a

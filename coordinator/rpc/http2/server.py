@@ -15,9 +15,9 @@ import ssl
 from collections.abc import Sequence
 from typing import Any, Final
 
+from cloudless.coordinator.rpc.connections.probation import Probation, ProtocolFactory
 from cloudless.coordinator.rpc.http2.connection import CHECK_S, Connection, Handlers, Limits
 from cloudless.coordinator.rpc.http2.listener import Listener
-from cloudless.coordinator.rpc.listeners.probation import Probation, ProtocolFactory
 from cloudless.host import malloc_tuning
 from cloudless.identity.channel import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 

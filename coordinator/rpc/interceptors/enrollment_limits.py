@@ -8,9 +8,9 @@ from typing import Any, Final
 import structlog
 
 from cloudless.coordinator.rpc.call import Call, Signature
+from cloudless.coordinator.rpc.connections.sources import source_of
 from cloudless.coordinator.rpc.interceptors.authentication import REFUSED
 from cloudless.coordinator.rpc.pipeline import Proceed
-from cloudless.coordinator.rpc.sources import source_of
 from cloudless.errors import Unavailable
 
 TOO_MANY_CALLS: Final = "TooManyCalls"

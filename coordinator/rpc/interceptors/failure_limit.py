@@ -13,8 +13,8 @@ import structlog
 
 from cloudless.aio.clock import Clock
 from cloudless.coordinator.rpc.call import Call, Signature
+from cloudless.coordinator.rpc.connections.sources import source_of
 from cloudless.coordinator.rpc.pipeline import Proceed
-from cloudless.coordinator.rpc.sources import source_of
 from cloudless.core.token_bucket import TokenBuckets
 from cloudless.errors import ResourceExhausted, Unauthenticated
 

@@ -12,7 +12,6 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.audit import queries
 from cloudless.coordinator.access.core.audit import RECORDS, ResetAudit
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
     CERTIFIED_ADMIN,
     CLUSTER_ADMIN,
@@ -24,6 +23,7 @@ from cloudless.coordinator.rpc.access import (
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
 from cloudless.core.access.audit import OUTCOMES, AuditRecord
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unavailable

@@ -14,8 +14,8 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
 from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import Call, current
-from cloudless.coordinator.rpc.listing import PAGE_BYTES_MAX
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.rpc.records.listing import PAGE_BYTES_MAX
 from cloudless.core.model import Event, Role
 from cloudless.errors import Compacted, InvalidArgument
 

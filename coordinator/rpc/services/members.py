@@ -17,7 +17,7 @@ from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.rpc.access import MEMBER
 from cloudless.coordinator.rpc.backend import BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.listeners.addresses import split
+from cloudless.coordinator.rpc.connections.addresses import split
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.peers import ACTOR_METADATA
 from cloudless.coordinator.rpc.services.channels import start_message

@@ -13,10 +13,10 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core import ping_targets
 from cloudless.coordinator.network.core.ping_targets import Destination
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import BaseHandlers, required
-from cloudless.coordinator.rpc.collection import NODES, REPLICAS
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import NODES, REPLICAS
 from cloudless.coordinator.rpc.services.channels import (
     frames,
 )

@@ -9,12 +9,12 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import NODES
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.records import listing, watching
+from cloudless.coordinator.rpc.records.collection import NODES
 from cloudless.coordinator.rpc.services.network import NetworkProbes, find_node
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations

@@ -16,7 +16,6 @@ from cloudless.coordinator.core.health.online_hours import likely_online
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.dry_run import DryRun, DryRunResult
 from cloudless.coordinator.fsm.registry import COMMANDS
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
     CLUSTER_VIEWER,
     in_namespace,
@@ -27,8 +26,9 @@ from cloudless.coordinator.rpc.access import (
 )
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import REPLICAS
 from cloudless.coordinator.rpc.request_reading import read
 from cloudless.coordinator.rpc.services.stakes import forecast_stakes
 from cloudless.coordinator.rpc.services.workload.admission import Admissions

@@ -16,7 +16,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.listeners.probation import ProtocolFactory
+from cloudless.coordinator.rpc.connections.probation import ProtocolFactory
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.errors import FailedPrecondition, Unavailable

@@ -9,13 +9,13 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
-from cloudless.coordinator.rpc import listing, origin
+from cloudless.coordinator.rpc import join_downloads, origin
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, INVITING_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import TOKENS
-from cloudless.coordinator.rpc.listeners import join_downloads
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import TOKENS
 from cloudless.coordinator.rpc.validation import token_violations
 from cloudless.core.model import JoinToken
 from cloudless.errors import PermissionDenied

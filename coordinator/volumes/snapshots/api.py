@@ -6,13 +6,14 @@ from typing import Final
 
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.kind import KindHandlers
+from cloudless.coordinator.rpc.records import listing
 from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, capture_obstacle, flaw_of, held_by
-from cloudless.coordinator.volumes.snapshots import files_api, import_api, scrub_api, task_api
+from cloudless.coordinator.volumes.snapshots import files_api, scrub_api, task_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
 from cloudless.coordinator.volumes.snapshots.copies import transfer_api
-from cloudless.coordinator.volumes.snapshots.passwords import password_note
+from cloudless.coordinator.volumes.snapshots.external import import_api
+from cloudless.coordinator.volumes.snapshots.external.passwords import password_note
 from cloudless.core.replacing import replace
 from cloudless.errors import NotFound
 from cloudless.resources.volumesnapshot.model import (

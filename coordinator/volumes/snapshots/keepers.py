@@ -28,7 +28,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
     stored_in,
 )
 from cloudless.coordinator.volumes.snapshots import mounts
-from cloudless.coordinator.volumes.snapshots.copies.default_standbys import node_flaw
+from cloudless.coordinator.volumes.snapshots.default_standbys import node_flaw
 from cloudless.coordinator.workloads.core.scheduler.volumes import broken_rule, instability
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace

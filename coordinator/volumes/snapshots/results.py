@@ -26,9 +26,8 @@ from cloudless.coordinator.volumes.core.snapshots import (
 )
 from cloudless.coordinator.volumes.core.standbys import round_of, sync_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, tasks_of
-from cloudless.coordinator.volumes.snapshots import captures, checks, scrubs
+from cloudless.coordinator.volumes.snapshots import captures, checks, rounds, scrubs
 from cloudless.coordinator.volumes.snapshots import commands as c
-from cloudless.coordinator.volumes.snapshots.copies import rounds
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_damage import COPY_DAMAGED, DAMAGE_CHANGED

@@ -16,8 +16,7 @@ from cloudless.coordinator.volumes.core.scrubs import is_scrubbable, running_scr
 from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, is_usable, latest_snapshot, own_snapshots
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.coordinator.volumes.core.transfers import undecided
-from cloudless.coordinator.volumes.snapshots import captures, checks
-from cloudless.coordinator.volumes.snapshots.copies import rounds
+from cloudless.coordinator.volumes.snapshots import captures, checks, rounds
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.model import NodeState, Severity
 from cloudless.core.quick import quick_frozen

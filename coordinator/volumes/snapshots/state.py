@@ -6,19 +6,10 @@ from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
-from cloudless.coordinator.volumes.snapshots import (
-    captures,
-    checks,
-    imports,
-    keepers,
-    leases,
-    losses,
-    passwords,
-    results,
-    scrubs,
-)
+from cloudless.coordinator.volumes.snapshots import captures, checks, keepers, leases, losses, results, rounds, scrubs
 from cloudless.coordinator.volumes.snapshots import commands as c
-from cloudless.coordinator.volumes.snapshots.copies import rounds, transfers
+from cloudless.coordinator.volumes.snapshots.copies import transfers
+from cloudless.coordinator.volumes.snapshots.external import imports, passwords
 
 TABLE: Final = SNAPSHOTS
 TABLES: Final = (REPOSITORIES,)

@@ -26,8 +26,9 @@ from cloudless.coordinator.storage.buckets.sealing import internal_bucket
 from cloudless.coordinator.volumes.core.snapshots import READ_BACK_SCHEMA, REPOSITORIES
 from cloudless.coordinator.volumes.core.standbys import is_standby, round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
-from cloudless.coordinator.volumes.snapshots import key_holders, passwords, results, scrubs
+from cloudless.coordinator.volumes.snapshots import key_holders, results, scrubs
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
+from cloudless.coordinator.volumes.snapshots.external import passwords
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_tasks import PATH_LENGTH_MAX, PATHS_MAX, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition

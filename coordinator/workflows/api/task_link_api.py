@@ -11,7 +11,7 @@ from cloudless.api.v1 import task_pb2 as pb
 from cloudless.coordinator.access.login.limits import LoginLimit
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import ANONYMOUS, note_for_audit
-from cloudless.coordinator.rpc.sources import source_of
+from cloudless.coordinator.rpc.connections.sources import source_of
 from cloudless.coordinator.workflows.api import people
 from cloudless.coordinator.workflows.api.task_links import code_of, masked_task
 from cloudless.coordinator.workflows.runs.decoding import graph_of

@@ -24,7 +24,7 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.index import JOB, bucket_of
 from cloudless.coordinator.workloads.core.records import retries
 from cloudless.coordinator.workloads.core.records.runs import ENDED
-from cloudless.core import references
+from cloudless.core.containers import references
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.quick import replace
 from cloudless.core.secret import SecretRecord

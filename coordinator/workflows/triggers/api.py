@@ -13,11 +13,11 @@ from msgspec.structs import asdict, replace
 from cloudless.aio import work_pool
 from cloudless.api.v1 import lineage_pb2
 from cloudless.api.v1 import trigger_pb2 as pb
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import in_filter, in_namespace, namespace_or_default, operate, view, view_visible
 from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
 from cloudless.coordinator.workflows.api import callers
 from cloudless.coordinator.workflows.api.callers import canonical_json
 from cloudless.coordinator.workflows.core.records import WorkflowVersion

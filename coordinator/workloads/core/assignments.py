@@ -17,12 +17,12 @@ from cloudless.coordinator.workloads.core.config_maps import config_maps_of, nod
 from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
 from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
+from cloudless.core import unsandboxed
 from cloudless.core.batch import BATCH_LABEL
-from cloudless.core.containers import unsandboxed
+from cloudless.core.containers.references import reads_labels, secret_names
 from cloudless.core.model import Assignment, Replica, SignatureDemand
 from cloudless.core.ordinals import INDEX_KEY, INDEX_VARIABLE, ordinal_labels, replica_name
 from cloudless.core.policy import Policy
-from cloudless.core.references import reads_labels, secret_names
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.rules.security import COMPOSE_CAPABILITIES

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.state import State
+from cloudless.core.containers.references import config_map_names
 from cloudless.core.model import ConfigMapData
-from cloudless.core.references import config_map_names
 from cloudless.core.spec import WorkloadSpec
 from cloudless.resources.configmap.model import ConfigMap
 

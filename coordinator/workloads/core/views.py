@@ -14,6 +14,7 @@ from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_
 from cloudless.coordinator.workloads.core.start_obstacles import missing_configuration
 from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
 from cloudless.coordinator.workloads.core.stops import has_stopped
+from cloudless.core.containers.references import volumes_awaited
 from cloudless.core.model import (
     Preparation,
     Replica,
@@ -25,7 +26,6 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadStatus,
 )
-from cloudless.core.references import volumes_awaited
 from cloudless.core.replacing import replace
 from cloudless.core.sleep import SleepPhase
 from cloudless.core.spec import ResourceAmounts, WorkloadType

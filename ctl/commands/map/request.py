@@ -16,7 +16,7 @@ from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.files import own_files, paths, payload
 from cloudless.batch.items import groups, inputs
 from cloudless.batch.model import MapOptions
-from cloudless.batch.outputs.results import STATE
+from cloudless.batch.state import STATE
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.map import lacking, reading
 from cloudless.ctl.commands.map.grammar import Line

@@ -12,7 +12,7 @@ from cloudless.ctl.client.client import gather
 from cloudless.errors import CloudlessError, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
-    from cloudless.core.nodes.node_spec import NodeSpec
+    from cloudless.core.node_spec import NodeSpec
     from cloudless.core.spec import Metadata
     from cloudless.manifest import NodeManifest
 
@@ -76,7 +76,7 @@ class NodeChange:
 
     def before(self) -> tuple[Metadata, NodeSpec]:
         """The node's current values of the labels and taints that the manifest names, in the manifest's order."""
-        from cloudless.core.nodes.node_spec import NodeSpec
+        from cloudless.core.node_spec import NodeSpec
         from cloudless.core.spec import Metadata
 
         metadata, asked = self.manifest.metadata, [(taint.key, taint.effect) for taint in self.manifest.spec.taints]

@@ -35,9 +35,9 @@ from cloudless.coordinator.volumes.snapshots.commands import (
     StandbyStep,
     StartVolumeTransfer,
 )
-from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.external.imports import ExternalSnapshot, ImportVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.external.passwords import RecordRepositoryPassword
 from cloudless.coordinator.volumes.snapshots.leases import LeaseVolumeRepository
-from cloudless.coordinator.volumes.snapshots.passwords import RecordRepositoryPassword
 from cloudless.coordinator.volumes.snapshots.scrubs import BeginVolumeScrub, FailVolumeScrub
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.coordinator.workflows.runs.commands import ChangeRuns, RunChange, RunTransaction, StoredRun

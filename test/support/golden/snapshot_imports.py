@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
-from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.external.imports import ExternalSnapshot, ImportVolumeSnapshot
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.resources.volume.policy import SnapshotDestination

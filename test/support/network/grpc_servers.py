@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.coordinator.rpc.http2 import session
 from cloudless.coordinator.rpc.http2.connection import Limits
 from cloudless.coordinator.rpc.http2.server import Http2Server
-from cloudless.coordinator.rpc.listeners.grpcio_server import GrpcioServer
 from cloudless.identity.channel import (
     MAX_ANSWER_BYTES,
     MAX_MESSAGE_BYTES,

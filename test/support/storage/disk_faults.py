@@ -9,7 +9,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from cloudless.agent.snapshots.integrity import checksums, damage
+from cloudless.agent.snapshots import damage
+from cloudless.agent.snapshots.integrity import checksums
 from cloudless.agent.snapshots.integrity.checksums import Checksums
 from cloudless.agent.snapshots.integrity.scrub import Received, Scrub
 from cloudless.agent.snapshots.sync import state

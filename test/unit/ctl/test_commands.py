@@ -13,7 +13,7 @@ import yaml
 from cloudless import build
 from cloudless.api.v1 import types_pb2
 from cloudless.coordinator.core.commands import ReportNode
-from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.records import listing
 from cloudless.core.model import NodeState
 from cloudless.ctl.output.times import instant
 from cloudless.errors import FailedPrecondition, Internal, PermissionDenied, Unavailable

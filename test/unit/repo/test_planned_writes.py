@@ -70,7 +70,7 @@ DIRECT = {
         "storage/repair/controller.py": 1,
         "storage/repair/holder_calls.py": 1,
         "volumes/snapshots/keeper_loop.py": 1,
-        "volumes/snapshots/password_loop.py": 1,
+        "volumes/snapshots/external/password_loop.py": 1,
         "workflows/api/retention.py": 1,
         "workflows/runs/committer.py": 1,
     },

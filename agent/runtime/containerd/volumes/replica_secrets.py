@@ -11,7 +11,7 @@ from cloudless.agent.runtime.containerd.volumes import volume_files
 from cloudless.agent.runtime.containerd.volumes.storage import VARIABLES, VOLUMES, Storage
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.references import environment_secrets
+from cloudless.core.containers.references import environment_secrets
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition
 

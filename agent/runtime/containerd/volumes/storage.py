@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.rootless import host as host_network
-from cloudless.core.references import secret_sources
+from cloudless.core.containers.references import secret_sources
 from cloudless.core.rules.file import relative_path_problem
 from cloudless.core.spec import Volume
 from cloudless.core.syntax.labels import is_dns_label

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 from cloudless.agent.runtime import sources
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.containers.downward import ReplicaFacts, field_value, resource_value
-from cloudless.core.references import config_map_sources, secret_sources, shows_labels
+from cloudless.core.containers.references import config_map_sources, secret_sources, shows_labels
 from cloudless.core.rules.file import path_parts
 from cloudless.core.spec import ConfigMapVolume, SecretVolume, Volume
 from cloudless.errors import FailedPrecondition

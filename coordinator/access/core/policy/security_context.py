@@ -7,7 +7,7 @@ from typing import Final
 
 from cloudless.coordinator.access.core.policy.facts import ContainerContext, Item
 from cloudless.coordinator.access.core.policy.patterns import Patterns, Ranges
-from cloudless.core.containers import unsandboxed
+from cloudless.core import unsandboxed
 from cloudless.core.policy import SecurityContextCondition, SELinuxCondition
 from cloudless.core.spec import SecurityProfile
 

@@ -16,12 +16,12 @@ from cloudless.coordinator.access.core.policy.images import ImageName, image_nam
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.fsm.apply import imports
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import NODES
 from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import NODES
 from cloudless.coordinator.rpc.services.channels import (
     frames,
     start_message,

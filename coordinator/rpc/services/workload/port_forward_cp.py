@@ -14,10 +14,10 @@ import structlog
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
-from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import REPLICAS
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import REPLICAS
 from cloudless.coordinator.rpc.services.channels import (
     forward_data,
     frames,

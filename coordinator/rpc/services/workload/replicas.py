@@ -9,11 +9,11 @@ from typing import Any
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import REPLICAS
+from cloudless.coordinator.rpc.records import listing, watching
+from cloudless.coordinator.rpc.records.collection import REPLICAS
 from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core.model import Replica
 

@@ -16,12 +16,12 @@ from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import Named
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import WORKLOADS
 from cloudless.coordinator.rpc.interceptors.audit import record_refusal
+from cloudless.coordinator.rpc.records import listing, watching
+from cloudless.coordinator.rpc.records.collection import WORKLOADS
 from cloudless.coordinator.rpc.request_reading import read
 from cloudless.coordinator.rpc.services import compose_values
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure

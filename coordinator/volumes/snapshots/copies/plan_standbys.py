@@ -16,9 +16,9 @@ from cloudless.coordinator.volumes.core.protection import has_default_standby, w
 from cloudless.coordinator.volumes.core.standbys import has_good_versions, round_of, standbys_of, sync_of, takes_sync
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX, DeleteVolume
 from cloudless.coordinator.volumes.core.transfers import is_target, undecided
-from cloudless.coordinator.volumes.snapshots import key_holders
+from cloudless.coordinator.volumes.snapshots import default_standbys, key_holders
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeStandby, StandbyStep
-from cloudless.coordinator.volumes.snapshots.copies import default_standbys, starts
+from cloudless.coordinator.volumes.snapshots.copies import starts
 from cloudless.coordinator.volumes.snapshots.copies.targets import Target, TargetRequirements, choose_standby
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import stalled
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines

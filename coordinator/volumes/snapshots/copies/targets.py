@@ -23,8 +23,7 @@ from cloudless.coordinator.volumes.core.snapshots import origin_of
 from cloudless.coordinator.volumes.core.standbys import is_standby, room_bytes, standby_on, standbys_of, takes_sync
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.coordinator.volumes.core.transfers import consumers, is_target
-from cloudless.coordinator.volumes.snapshots import key_holders, mounts
-from cloudless.coordinator.volumes.snapshots.copies import default_standbys
+from cloudless.coordinator.volumes.snapshots import default_standbys, key_holders, mounts
 from cloudless.coordinator.volumes.snapshots.copies.rules import Members, attached
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES

@@ -33,14 +33,14 @@ from cloudless.coordinator.volumes.core.snapshots import (
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby, standby_on, sync_of
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
 from cloudless.coordinator.volumes.core.transfers import failures_of, undecided
-from cloudless.coordinator.volumes.snapshots import captures, mounts, scrubs
+from cloudless.coordinator.volumes.snapshots import captures, mounts, rounds, scrubs
 from cloudless.coordinator.volumes.snapshots.commands import (
     AdvanceVolumeTransfer,
     KeepVolumeCopy,
     StartVolumeTransfer,
     TransferStep,
 )
-from cloudless.coordinator.volumes.snapshots.copies import mending, rounds
+from cloudless.coordinator.volumes.snapshots.copies import mending
 from cloudless.coordinator.volumes.snapshots.copies.rules import (
     FAILOVER,
     MOVE,

@@ -11,8 +11,8 @@ from cloudless.api.v1 import airflow_pb2 as pb
 from cloudless.api.v1 import workflow_pb2
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, view
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.listing import PAGE_BYTES_MAX
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.rpc.records.listing import PAGE_BYTES_MAX
 from cloudless.coordinator.workflows.api import reading, views
 from cloudless.coordinator.workflows.compat.airflow import search
 from cloudless.coordinator.workflows.compat.airflow.instances import Instance, Instances

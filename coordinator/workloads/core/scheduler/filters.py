@@ -17,12 +17,12 @@ from cloudless.coordinator.network.core import policies
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import node_affinity
 from cloudless.coordinator.workloads.core.scheduler.attributes import PRESSURE, VALUE
-from cloudless.core.containers import unsandboxed
+from cloudless.core import unsandboxed
+from cloudless.core.containers.references import secret_names
 from cloudless.core.containers.sources import Source, sources_for
 from cloudless.core.model import CdiDevice, NodeState, RuntimeInfo, Taint, WorkloadRecord
 from cloudless.core.nodes import gpus
 from cloudless.core.nodes.host_access import host_access_refusal, uses_host
-from cloudless.core.references import secret_names
 from cloudless.core.rules.security import (
     CONTAINER_CLASSES,
     PRIVILEGED_FEATURE,

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any, Final
 from unittest import mock
 
-from cloudless.agent.snapshots import file_cache, process, unchanged, worker
-from cloudless.agent.snapshots.integrity import checksums, damage
+from cloudless.agent.snapshots import damage, file_cache, process, unchanged, worker
+from cloudless.agent.snapshots.integrity import checksums
 from cloudless.agent.snapshots.sync import index, state
 from cloudless.agent.snapshots.sync import worker as sync_worker
 from cloudless.agent.snapshots.sync.journal import Journal

@@ -26,7 +26,7 @@ from cloudless.coordinator.volumes.core.protection import OffsiteTarget, protect
 from cloudless.coordinator.volumes.persistent.api import Volumes
 from cloudless.coordinator.volumes.snapshots import losses
 from cloudless.coordinator.volumes.snapshots.api import VolumeSnapshots
-from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.external.imports import ExternalSnapshot, ImportVolumeSnapshot
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP

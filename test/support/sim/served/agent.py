@@ -24,9 +24,9 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
 from cloudless.core.containers.copied_files import CopiedFiles, copied_files, is_only_mirrored
+from cloudless.core.containers.references import config_map_sources, volumes_at_start
 from cloudless.core.model import Assignment, DeviceInfo, Feature
 from cloudless.core.nodes.node_ports import OPEN, port_key
-from cloudless.core.references import config_map_sources, volumes_at_start
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container
 from cloudless.git_follower import names as git_follower

@@ -19,8 +19,8 @@ from cloudless.coordinator.cluster.keyring import Keyring
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.ingress.feed import Feed
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.listeners.server import RpcServer
 from cloudless.coordinator.rpc.pipeline import Pipeline
+from cloudless.coordinator.rpc.server import RpcServer
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.usage.history import UsageHistory
@@ -74,7 +74,7 @@ class ServingCoordinator(SimCoordinator):
             audit_checkpoints=Checkpoints(store, authority.signer(self.name), config.audit, coordinator_id=self.name),
         )
         self.backend = backend
-        with mock.patch("cloudless.coordinator.rpc.listeners.server.GrpcioServer"):  # it would start gRPC's threads
+        with mock.patch("cloudless.coordinator.rpc.server.GrpcioServer"):  # it would start gRPC's threads
             server = RpcServer(backend, authority.server_certificate(self.name))
         server._serve_api()
         self.pipeline = server._api_services

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.snapshots import capture, reflinks, staging
-from cloudless.agent.snapshots.integrity.damage import recall_damage
+from cloudless.agent.snapshots.damage import recall_damage
 from cloudless.agent.volumes.disk import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.backups.repository.progress import Progress

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.snapshots import file_cache
-from cloudless.agent.snapshots.integrity import blocks, checksums, damage, repair
+from cloudless.agent.snapshots import damage, file_cache
+from cloudless.agent.snapshots.integrity import blocks, checksums, repair
 from cloudless.agent.snapshots.integrity.scrub import Scrub
 from cloudless.agent.snapshots.sync import index
 from cloudless.backups.repository.progress import Progress

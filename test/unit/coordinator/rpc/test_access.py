@@ -20,12 +20,12 @@ from grpc_reflection.v1alpha import reflection_pb2
 from cloudless.api import v1
 from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc import server
 from cloudless.coordinator.rpc.access import Scope
 from cloudless.coordinator.rpc.call import Call, Principal, Signature
 from cloudless.coordinator.rpc.interceptors import authentication
 from cloudless.coordinator.rpc.interceptors.authentication import Authentication, issued_at_ms
 from cloudless.coordinator.rpc.interceptors.authorization import Authorization
-from cloudless.coordinator.rpc.listeners import server
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.coordinator.rpc.registry import METHODS, OPEN_METHODS, SERVICERS
 from cloudless.core.model import Coordinator, Node, Role, RoleBinding, User

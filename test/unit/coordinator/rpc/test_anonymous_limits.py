@@ -6,8 +6,8 @@ from unittest import mock
 
 import pytest
 
+from cloudless.coordinator.rpc.connections import probation
 from cloudless.coordinator.rpc.interceptors import failure_limit
-from cloudless.coordinator.rpc.listeners import probation
 from cloudless.errors import ResourceExhausted
 from cloudless.testing.waiting import eventually
 

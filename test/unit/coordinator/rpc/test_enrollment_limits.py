@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from cloudless.coordinator.rpc.call import Call, Signature
+from cloudless.coordinator.rpc.connections.sources import source_of
 from cloudless.coordinator.rpc.interceptors.enrollment_limits import ConcurrencyLimit
-from cloudless.coordinator.rpc.sources import source_of
 from cloudless.errors import Unavailable
 
 

@@ -25,10 +25,10 @@ from cloudless.coordinator.core.commands import (
 )
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
-from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.call import Call, Principal
-from cloudless.coordinator.rpc.collection import REPLICAS, TOKENS, WORKLOADS
-from cloudless.coordinator.rpc.listing import cluster_wide
+from cloudless.coordinator.rpc.records import listing, watching
+from cloudless.coordinator.rpc.records.collection import REPLICAS, TOKENS, WORKLOADS
+from cloudless.coordinator.rpc.records.listing import cluster_wide
 from cloudless.coordinator.store.watch import Batch
 from cloudless.core.model import JoinToken, Role, RoleBinding
 from cloudless.core.rules import defaults

@@ -23,7 +23,7 @@ REPLICATED = {
     "coordinator/access/core/lineage.py",
     "coordinator/fsm/apply/nodes.py",
     "coordinator/network/devices/rights.py",
-    "coordinator/volumes/snapshots/imports.py",
+    "coordinator/volumes/snapshots/external/imports.py",
 }
 
 

@@ -16,7 +16,7 @@ from cloudless.aio.clock import Clock, SystemClock
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.client._calls.retries import Attempts
-from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.records import listing
 from cloudless.ctl.client import watch
 from cloudless.ctl.client.client import Client, deadline, gather
 from cloudless.ctl.main import run

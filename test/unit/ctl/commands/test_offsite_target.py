@@ -11,7 +11,7 @@ from cloudless.backups.repository.about import About, external_key
 from cloudless.backups.repository.repository import Repository
 from cloudless.coordinator.apps.offsite import copying, saving
 from cloudless.coordinator.volumes.core.suspension import SuspendOffsiteTarget
-from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.external.imports import ExternalSnapshot, ImportVolumeSnapshot
 from cloudless.core.model import Role
 from cloudless.core.spec import Metadata
 from cloudless.ctl.commands.backup import image_restore

@@ -8,7 +8,8 @@ import pytest
 
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
 from cloudless.batch.outputs.received import receive
-from cloudless.batch.outputs.results import STATE, Results
+from cloudless.batch.outputs.results import Results
+from cloudless.batch.state import STATE
 from cloudless.errors import FailedPrecondition
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "map-journal-1.jsonl"

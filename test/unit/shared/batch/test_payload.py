@@ -10,8 +10,8 @@ from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.files import own_files, paths, payload, trees
 from cloudless.batch.files.payload import payload_of
 from cloudless.batch.items.inputs import Input, inputs_of
-from cloudless.batch.items.planning import digest
 from cloudless.batch.model import MapOptions, MapResult
+from cloudless.batch.planning import digest
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
 

@@ -4,11 +4,10 @@ import dataclasses
 
 import pytest
 
-from cloudless.core import spec
-from cloudless.core.containers import runtime_support, sources, unsandboxed
+from cloudless.core import spec, unsandboxed
+from cloudless.core.containers import runtime_support, sources
 from cloudless.core.declarations import WORKLOAD_FIELDS
-from cloudless.core.declarations.support import HONOURED, Refused, Runtimes
-from cloudless.core.fields import Declared
+from cloudless.core.declarations.support import HONOURED, Refused, RuntimeField, Runtimes
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults, validation
 
@@ -29,7 +28,7 @@ READ_BY_RUNTIMES = (
 def test_each_runtime_has_decided_on_every_field(cls):
     declared = WORKLOAD_FIELDS[cls]
     undecided = [f.name for f in dataclasses.fields(cls) if not getattr(declared.get(f.name), "runtimes", None)]
-    assert not undecided, "declare them in cloudless/core/declarations, with runtimes="
+    assert not undecided, "declare them in cloudless/core/declarations, each as a RuntimeField"
 
 
 def test_the_decisions_cover_every_runtime_and_name_only_existing_fields():
@@ -54,7 +53,7 @@ def test_containerd_refuses_nothing_because_no_code_would_enforce_it():
 def refuse_working_dir(monkeypatch):
     def declare(runtime):
         runtimes = Runtimes(*[HONOURED] * 4)._replace(**{runtime: Refused("no {key} here")})
-        monkeypatch.setitem(WORKLOAD_FIELDS[spec.Container], "working_dir", Declared("", runtimes=runtimes))
+        monkeypatch.setitem(WORKLOAD_FIELDS[spec.Container], "working_dir", RuntimeField("", runtimes=runtimes))
         runtime_support._refusals_by_field.cache_clear()
 
     yield declare

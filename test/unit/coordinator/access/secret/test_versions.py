@@ -15,8 +15,8 @@ from cloudless.coordinator.access.secrets.state import DeleteSecret
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.fsm.registry import schema_of
+from cloudless.core.containers.references import secret_names
 from cloudless.core.model import Coordinator, Feature
-from cloudless.core.references import secret_names
 from cloudless.core.secret import OPAQUE, AccessToken, SecretRecord, SecretTokens, kept_versions
 from cloudless.core.spec import Metadata, SecretVolume, Volume
 from cloudless.errors import FailedPrecondition, NotFound

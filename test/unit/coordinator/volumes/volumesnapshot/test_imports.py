@@ -6,7 +6,7 @@ from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.storage.repair.state import RequestMaintenance
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
-from cloudless.coordinator.volumes.snapshots.imports import ExternalSnapshot, ImportVolumeSnapshot, violations
+from cloudless.coordinator.volumes.snapshots.external.imports import ExternalSnapshot, ImportVolumeSnapshot, violations
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.resources.volume.model import VolumeSpec

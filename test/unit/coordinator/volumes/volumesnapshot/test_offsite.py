@@ -15,9 +15,9 @@ from cloudless.coordinator.fsm.apply.imports import RecordImport
 from cloudless.coordinator.volumes.core.protection import KEEP_DAYS, OFFSITE_RECENT, OffsiteTarget, protection_of
 from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
-from cloudless.coordinator.volumes.snapshots import password_loop
 from cloudless.coordinator.volumes.snapshots.api import VolumeSnapshots
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, RecordVolumeTask
+from cloudless.coordinator.volumes.snapshots.external import password_loop
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus

@@ -3,8 +3,8 @@
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.rpc import listing
-from cloudless.coordinator.rpc.collection import REPLICAS
+from cloudless.coordinator.rpc.records import listing
+from cloudless.coordinator.rpc.records.collection import REPLICAS
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core.model import NodeState, PlacementDecision, RolloutAction, RolloutPhase

@@ -9,8 +9,8 @@ from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap
 from cloudless.coordinator.workloads.core.restarts import require_return
 from cloudless.core import spec as s
+from cloudless.core.containers.references import config_map_uses
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
-from cloudless.core.references import config_map_uses
 from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.configmap.model import ConfigMapSpec

@@ -7,10 +7,10 @@ from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.coordinator.workloads.core.scheduler import Weights, place
 from cloudless.core import spec as s
-from cloudless.core.containers.unsandboxed import OWNER_REFUSES
 from cloudless.core.model import Feature, RuntimeInfo, WorkloadRecord
 from cloudless.core.policy import PolicyEffect, PolicyRule, PolicySpec, SecurityContextCondition
 from cloudless.core.replacing import replace
+from cloudless.core.unsandboxed import OWNER_REFUSES
 from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service
 
 YES, NO = s.SecurityContext(allow_unsandboxed=True), s.SecurityContext(allow_unsandboxed=False)

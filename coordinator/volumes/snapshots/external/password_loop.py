@@ -21,7 +21,7 @@ from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled
 from cloudless.coordinator.storage.snapshots import rules
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.volumes.core.protection import SCHEMA
-from cloudless.coordinator.volumes.snapshots.passwords import RecordRepositoryPassword, is_news, is_watched
+from cloudless.coordinator.volumes.snapshots.external.passwords import RecordRepositoryPassword, is_news, is_watched
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
 from cloudless.resources.volume.policy import SnapshotDestination

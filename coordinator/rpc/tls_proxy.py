@@ -18,12 +18,12 @@ from typing import Any, cast
 
 import structlog
 
+from cloudless.coordinator.rpc.connections.probation import Probation, ProtocolFactory
+from cloudless.coordinator.rpc.connections.sources import peer_name
+from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.coordinator.rpc.http2.connection import Handlers
 from cloudless.coordinator.rpc.http2.listener import Listener
 from cloudless.coordinator.rpc.http2.server import Sockets
-from cloudless.coordinator.rpc.listeners.grpcio_server import GrpcioServer
-from cloudless.coordinator.rpc.listeners.probation import Probation, ProtocolFactory
-from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.identity.channel import Option
 
 log = structlog.get_logger(__name__)

@@ -12,8 +12,8 @@ from google.protobuf.message import DecodeError
 
 from cloudless.coordinator.rpc import failures
 from cloudless.coordinator.rpc.call import Unread
+from cloudless.coordinator.rpc.connections import request_timeout
 from cloudless.coordinator.rpc.http2.connection import Handlers
-from cloudless.coordinator.rpc.listeners import request_timeout
 from cloudless.identity.channel import Option
 
 _STOPPING: Final = "the coordinator is stopping"

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, TypeAlias, cast
 
-from cloudless.coordinator.rpc.sources import peer_name, source_of
+from cloudless.coordinator.rpc.connections.sources import peer_name, source_of
 
 ProtocolFactory: TypeAlias = Callable[[], asyncio.Protocol]
 

@@ -18,6 +18,9 @@ from cloudless.coordinator.cluster.member_certificates import CertificateRecorde
 from cloudless.coordinator.rpc import registry
 from cloudless.coordinator.rpc.access import API, LOGIN
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.connections import addresses
+from cloudless.coordinator.rpc.connections.probation import Probation, ProtocolFactory
+from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.coordinator.rpc.http2 import session
 from cloudless.coordinator.rpc.http2.server import Http2Server
 from cloudless.coordinator.rpc.interceptors.audit import Auditing
@@ -28,14 +31,11 @@ from cloudless.coordinator.rpc.interceptors.deadlines import Deadlines
 from cloudless.coordinator.rpc.interceptors.enrollment_limits import ConcurrencyLimit
 from cloudless.coordinator.rpc.interceptors.member_hints import MemberHints
 from cloudless.coordinator.rpc.interceptors.observation import Observation
-from cloudless.coordinator.rpc.listeners import addresses
-from cloudless.coordinator.rpc.listeners.grpcio_server import GrpcioServer
-from cloudless.coordinator.rpc.listeners.join_downloads import JoinDownloads
-from cloudless.coordinator.rpc.listeners.probation import Probation, ProtocolFactory
-from cloudless.coordinator.rpc.listeners.tls_proxy import ProxiedServer
+from cloudless.coordinator.rpc.join_downloads import JoinDownloads
 from cloudless.coordinator.rpc.method import Servicer
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.services import published_console
+from cloudless.coordinator.rpc.tls_proxy import ProxiedServer
 from cloudless.errors import Unauthenticated, Unavailable
 from cloudless.identity.channel import (
     SERVER_OPTIONS,

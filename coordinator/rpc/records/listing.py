@@ -16,7 +16,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import Named, namespace_or_default
 from cloudless.coordinator.rpc.backend import required
 from cloudless.coordinator.rpc.call import Call
-from cloudless.coordinator.rpc.collection import Collection, Key
+from cloudless.coordinator.rpc.records.collection import Collection, Key
 from cloudless.coordinator.store.store import Snapshot
 from cloudless.core.model import Role
 from cloudless.core.syntax import selectors

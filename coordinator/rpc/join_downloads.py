@@ -31,7 +31,7 @@ from cloudless.coordinator.fsm.apply.tokens import usable_token
 from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.releases.core.losses import lost_releases
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.sources import peer_name
+from cloudless.coordinator.rpc.connections.sources import peer_name
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, TokenRefused
 from cloudless.host_program import bootstrap
 from cloudless.identity.join_line import MACOS, WINDOWS, script_for

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.collection import Collection, Key
-from cloudless.coordinator.rpc.listing import Query
+from cloudless.coordinator.rpc.records.collection import Collection, Key
+from cloudless.coordinator.rpc.records.listing import Query
 from cloudless.coordinator.store.store import Batch, Store
 from cloudless.core.replacing import replace
 from cloudless.errors import InvalidArgument

@@ -14,7 +14,7 @@ from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.rpc.access import in_metadata, operate
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
-from cloudless.coordinator.volumes.snapshots.imports import (
+from cloudless.coordinator.volumes.snapshots.external.imports import (
     ExternalSnapshot,
     ImportVolumeSnapshot,
     credentials_name,

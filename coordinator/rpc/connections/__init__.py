@@ -1,0 +1,1 @@
+"""Parses the addresses of listeners and clients, and bounds what a connection or a slow request can cost."""

@@ -1,1 +1,0 @@
-"""Accepts the connections of the API and of enrolment, and bounds what they can cost. Start at `server`."""

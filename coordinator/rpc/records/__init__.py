@@ -1,0 +1,1 @@
+"""Implements the list and watch RPCs once, for any `Collection` of records."""

@@ -1,0 +1,1 @@
+"""Imports snapshots from external buckets, and watches the passwords of external repositories."""
