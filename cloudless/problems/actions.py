@@ -143,6 +143,8 @@ def _of_coordinator(problem: Problem, _: Any, facts: Facts) -> Iterator[Action]:
 
 
 def _of_upgrade(problem: Problem, _: Any, facts: Facts) -> Iterator[Action]:
+    if facts.upgrade is None:
+        return
     release = facts.upgrade.status.upgrade.release
     yield _call("Retry", "StartUpgrade", {"release": release}, f"The machines are upgraded to {release} in turn.")
     yield _call("Cancel the upgrade", "CancelUpgrade", {}, "The machines keep the versions that they have now.")

@@ -5,7 +5,30 @@ from __future__ import annotations
 import enum
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import (
+        access_pb2,
+        alert_pb2,
+        app_pb2,
+        autoscaler_pb2,
+        bucket_pb2,
+        control_pb2,
+        ingress_pb2,
+        notification_pb2,
+        offsite_pb2,
+        protection_pb2,
+        repair_pb2,
+        run_pb2,
+        service_pb2,
+        task_pb2,
+        trigger_pb2,
+        types_pb2,
+        upgrade_pb2,
+        volume_pb2,
+        volumesnapshot_pb2,
+    )
 
 # The kinds of problems. `backup` has both fabric-wide and namespaced ones.
 FABRIC_KINDS: Final = (
@@ -78,27 +101,27 @@ class Facts:
     """Messages of the API. Whatever the caller could not read is empty or None, and causes no problem."""
 
     now_ms: int  # wall clock
-    coordinators: Sequence[Any] = ()  # the GetStatusResponse of each that answers
-    nodes: Sequence[Any] | None = None  # NodeView
-    workloads: Sequence[Any] | None = None
-    services: Sequence[Any] = ()
-    autoscalers: Sequence[Any] = ()
-    volumes: Sequence[Any] = ()
-    snapshots: Sequence[Any] = ()
-    buckets: Sequence[Any] = ()
-    ingresses: Sequence[Any] = ()
-    incidents: Sequence[Any] = ()
-    storage: Any = None  # GetStorageStatusResponse
-    tasks: Sequence[Any] = ()  # HumanTask
-    pipelines: Sequence[Any] = ()
-    apps: Sequence[Any] = ()
-    upgrade: Any = None  # GetUpgradeResponse
-    channels: Any = None  # ListNotificationChannelsResponse
-    alerts: Any = None  # GetAlertStatusResponse
-    access: Any = None  # ListAccessDevicesResponse
-    offsite: Any = None  # GetOffsiteStatusResponse
-    protection: Any = None  # GetProtectionResponse
-    unmanaged: Any = None  # ListUnmanagedDataResponse
+    coordinators: Sequence[control_pb2.GetStatusResponse] = ()  # of each that answers
+    nodes: Sequence[control_pb2.NodeView] | None = None
+    workloads: Sequence[types_pb2.Workload] | None = None
+    services: Sequence[service_pb2.Service] = ()
+    autoscalers: Sequence[autoscaler_pb2.Autoscaler] = ()
+    volumes: Sequence[volume_pb2.PersistentVolume] = ()
+    snapshots: Sequence[volumesnapshot_pb2.VolumeSnapshot] = ()
+    buckets: Sequence[bucket_pb2.Bucket] = ()
+    ingresses: Sequence[ingress_pb2.Ingress] = ()
+    incidents: Sequence[run_pb2.Incident] = ()
+    storage: repair_pb2.GetStorageStatusResponse | None = None
+    tasks: Sequence[task_pb2.HumanTask] = ()
+    pipelines: Sequence[trigger_pb2.Pipeline] = ()
+    apps: Sequence[app_pb2.App] = ()
+    upgrade: upgrade_pb2.GetUpgradeResponse | None = None
+    channels: notification_pb2.ListNotificationChannelsResponse | None = None
+    alerts: alert_pb2.GetAlertStatusResponse | None = None
+    access: access_pb2.ListAccessDevicesResponse | None = None
+    offsite: offsite_pb2.GetOffsiteStatusResponse | None = None
+    protection: protection_pb2.GetProtectionResponse | None = None
+    unmanaged: protection_pb2.ListUnmanagedDataResponse | None = None
     thorough: bool = False  # a user asked for a diagnosis, so new data without a copy counts too
 
 

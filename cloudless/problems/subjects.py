@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -19,7 +19,7 @@ def completed(problems: Iterable[Problem], facts: Facts) -> list[Problem]:
 
 
 def _resources(facts: Facts) -> dict[tuple[str, str, str], Any]:
-    lists = {
+    lists: dict[str, Sequence[Any]] = {
         "app": facts.apps,
         "bucket": facts.buckets,
         "ingress": facts.ingresses,

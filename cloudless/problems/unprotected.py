@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from cloudless.api.v1 import volumesnapshot_pb2
 from cloudless.problems.model import Facts
 from cloudless.resources.snapshotschedule.model import DEFAULT, EXEMPT
-from cloudless.resources.volume.model import NO_PROTECTION, external_location
+from cloudless.resources.volume.model import NO_OTHER_NODE, NO_PROTECTION, NO_STANDBY, external_location
 
 TURN_ON: Final = "run `cloudlessctl backup defaults on`"
 _OFF_SITE: Final = "copy it off-site (`cloudlessctl backup target`)"
@@ -74,7 +74,7 @@ def _without_copy(volume: Any, *, alone: bool) -> Gap | None:
     spec, status, policy = volume.spec, volume.status, snapshot_policy(volume)
     standby, namespace = status.standby, volume.metadata.namespace
     edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {namespace}`"
-    alone = alone or standby.message.endswith("there is no other node")
+    alone = alone or standby.message == NO_STANDBY + NO_OTHER_NODE
     if standby.node_id or (policy.schedule and policy.destination.endpoint):
         return None
     if policy.schedule and status.schedule != DEFAULT:
@@ -89,7 +89,7 @@ def _without_copy(volume: Any, *, alone: bool) -> Gap | None:
         return Gap(ALONE, ADD_NODE if is_wanted else f"{TURN_ON}, and {ADD_NODE}")
     if is_wanted and not standby.message:
         return None
-    why = standby.message.removeprefix("cannot get a standby: ") or "default protection is off"
+    why = standby.message.removeprefix(NO_STANDBY) or "default protection is off"
     if not spec.HasField("standby") and (spec.node or why.startswith("no workload")):
         return Gap(why, f"add `standby: {{}}` with {edit}")
     if not is_wanted:

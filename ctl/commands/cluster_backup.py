@@ -83,10 +83,10 @@ def print_backup(app: App, path: Path, info: file.BackupInfo, format: str, **mor
 
 def _newest(app: App) -> Client:
     """A client of the reachable coordinator with the highest applied index; without a leader, they differ."""
-    answered = [one for one in ask_all(app) if one.status is not None]
+    answered = {reply.address: reply.status.applied_index for reply in ask_all(app) if reply.status is not None}
     if not answered:
         return app.client  # its error gives the cause
-    return app.client_at((max(answered, key=lambda one: one.status.applied_index).address,))
+    return app.client_at((max(answered, key=answered.__getitem__),))
 
 
 @command("restore")

@@ -16,8 +16,9 @@ from airflow.sdk.exceptions import AirflowRuntimeError, ErrorType
 from airflow.sdk.execution_time import comms, task_runner
 from lazy_object_proxy import Proxy
 
-from . import old_names, old_sqlalchemy, old_xcoms, timetables
-from .environment import WRITTEN_FOR
+from .. import timetables
+from ..environment import WRITTEN_FOR
+from . import old_names, old_sqlalchemy, old_xcoms
 
 _OF_TASKS = {"task_concurrency": "max_active_tis_per_dag", "xcom_push": "do_xcom_push"}
 _OF_WEB_UI = ("default_view", "orientation", "full_filepath")

@@ -10,7 +10,7 @@ import structlog
 from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
-from . import dates, fabric
+from .. import dates, fabric
 
 EVENT_RUNS_MAX = 20  # of each producer
 _DATES_PER_SEARCH = 50

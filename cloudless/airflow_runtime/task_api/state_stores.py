@@ -10,7 +10,7 @@ from typing import Any
 from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
-from . import fabric
+from .. import fabric
 
 _NAME = "airflow-state"
 

@@ -14,11 +14,12 @@ from airflow.sdk._shared.secrets_masker import redact
 from airflow.sdk.exceptions import ErrorType
 from airflow.sdk.execution_time import comms
 
-from . import masked, workspace, xcoms
-from .environment import WRITTEN_FOR
-from .names import step_name
+from .. import workspace
+from ..environment import WRITTEN_FOR
+from ..names import step_name
+from ..waits.waiting import Wait
+from . import masked, xcoms
 from .variables import Variables
-from .waits.waiting import Wait
 
 # The runner also returns its outcome, and the rest is for Airflow's web UI.
 _UNANSWERED = frozenset(
@@ -113,7 +114,7 @@ class Supervisor(Settings):
         state = self.given["steps"].get(step_name(task_id), {}).get("state")
         if state not in ("failed", "skipped") or "CLOUDLESS_TOKEN_FILE" not in os.environ:
             return {}
-        from . import fabric
+        from .. import fabric
 
         return fabric.outputs(int(self.given["run"]["id"]), task_id)
 
@@ -142,7 +143,7 @@ class Supervisor(Settings):
         )
         if found or (is_own and not prior):
             return found
-        from . import fabric
+        from .. import fabric
 
         date = self.run.logical_date or self.run.run_after
         wanted = ("order_time", "lte", [date]) if prior else ("run_id", "eq", [request.run_id])

@@ -8,8 +8,8 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from . import VARIABLES, VARIABLES_PATH
-from .names import variable_key, variable_name
+from .. import VARIABLES, VARIABLES_PATH
+from ..names import variable_key, variable_name
 
 _PREFIX = "AIRFLOW_VAR_"
 
@@ -37,7 +37,7 @@ class Variables:
 
     def put(self, name: str, value: str | None) -> None:
         """None deletes it. A confidential variable stays in its secret."""
-        from . import fabric  # most tasks need no gRPC
+        from .. import fabric  # most tasks need no gRPC
 
         key = variable_key(name)
         in_secret = _PREFIX + key in os.environ and fabric.replace_in_secret(VARIABLES, key, value)

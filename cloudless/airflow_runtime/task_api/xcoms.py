@@ -8,8 +8,8 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from . import layout
-from .project_files import shared_directory
+from .. import layout
+from ..project_files import shared_directory
 
 BYTES_MAX = 256 * 2**20
 OUTPUT_BYTES_MAX = 240_000  # the engine takes 256 KiB

@@ -8,7 +8,7 @@ from typing import Any
 
 from airflow.sdk import serde
 
-from .names import CHOICE, TIMED_OUT
+from ..names import CHOICE, TIMED_OUT
 
 
 def described(task: Any) -> dict[str, Any]:
@@ -50,7 +50,7 @@ def _event(own: Any, task: Any) -> dict[str, Any]:
 
 
 def _responder(own: Any) -> tuple[dict[str, str], datetime]:
-    from . import fabric
+    from .. import fabric
 
     history = fabric.call(
         "WorkflowRun", "ListWorkflowRunHistory", id=int(own.given["run"]["id"]), step=own.given["form"]

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.volume.partial import damage_of
 from cloudless.wording import counted, listed, span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1.volumesnapshot_pb2 import VolumeSnapshot
 
 PASSWORD_CHANGED: Final = "PasswordChanged"  # noqa: S105
 OVERDUE_MS: Final = 3_600_000
@@ -23,7 +26,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         if fill.damaged_files and not volume.status.copy_of and facts.now_ms - fill.finished_at_ms < INCOMPLETE_MS:
             step = f"copy those files from another snapshot; see `cloudlessctl volume snapshots {name} -n {namespace}`"
             yield Problem(Severity.WARNING, "volume", name, "RestoreIncomplete", damage_of(fill), step, namespace)
-    stranded: dict[tuple[str, str], list[Any]] = defaultdict(list)
+    stranded: dict[tuple[str, str], list[VolumeSnapshot]] = defaultdict(list)
     notices: dict[tuple[str, str], str] = {}
     for snapshot in facts.snapshots:
         namespace, status = snapshot.metadata.namespace, snapshot.status
@@ -31,15 +34,15 @@ def problems(facts: Facts) -> Iterator[Problem]:
             stranded[namespace, snapshot.spec.volume].append(snapshot)
         if status.location_warning:
             notices[namespace, status.location.rpartition("/")[0]] = status.location_warning
-    for (namespace, volume), snapshots in stranded.items():
+    for (namespace, name), snapshots in stranded.items():
         names = listed([each.metadata.name for each in snapshots], 5)
         cause = f"the off-site password has changed after {counted(len(snapshots), 'snapshot')} ({names}): "
         step = (
             "keep the earlier password until they have expired, or delete them; if the change was a mistake, put it "
-            f"back. `cloudlessctl volume snapshots {volume} -n {namespace}` shows whether a newer one exists"
+            f"back. `cloudlessctl volume snapshots {name} -n {namespace}` shows whether a newer one exists"
         )
         cause += snapshots[-1].status.message
-        yield Problem(Severity.WARNING, "volume", volume, PASSWORD_CHANGED, cause, step, namespace)
+        yield Problem(Severity.WARNING, "volume", name, PASSWORD_CHANGED, cause, step, namespace)
     for (namespace, location), notice in notices.items():
         step = "change that at the bucket's provider; the next deletion of a snapshot checks it again"
         yield Problem(

@@ -23,6 +23,9 @@ from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, Vo
 from cloudless.resources.volume.standby import StandbyPolicy, StandbyStatus, VolumeSync, standby_violations
 from cloudless.resources.volume.transfer import VolumeFill, VolumeTransfer
 
+# A stored standby status has no field for a reason, so `cloudless.problems` recognises these texts in its message.
+NO_STANDBY: Final = "cannot get a standby: "
+NO_OTHER_NODE: Final = "there is no other node"
 INITIAL_BYTES: Final = 2**30  # of a volume without a size that cannot be thin
 FULL_SHARE: Final = 0.9
 MOVE: Final = "move"  # values of `onDrain`

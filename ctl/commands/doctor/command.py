@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -29,16 +28,14 @@ from cloudless.ctl.resources.problem.facts import is_expected, read_facts
 from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.findings import OK, PROBLEM, WARNING, Finding, exit_code, in_words
 from cloudless.identity.credentials import NEW_FOR_A_PERSON
+from cloudless.problems import coordinator_checks
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.coordinators import UNREACHABLE_STEP
 
 _ALL_SILENT_STEP: Final = (
     "start it or check the network; if every coordinator is lost, see `cloudlessctl backup restore-fabric --help`"
 )
-SKEW_MS: Final = 2_000
-BEHIND_ENTRIES: Final = 10_000
 ASK_TIMEOUT_MS: Final = 3_000
-_ADD_COORDINATOR: Final = "`cloudlessctl machine add USER@HOST --role coordinator`"
 _MOVED_STEP: Final = "if its address has changed, correct `coordinators` in the contexts file"
 
 
@@ -47,7 +44,7 @@ class StatusReply:
     """What one coordinator answered, or why it did not."""
 
     address: str
-    status: Any = None
+    status: control_pb2.GetStatusResponse | None = None
     error: CloudlessError | None = None
     skew_ms: int = 0
 
@@ -79,7 +76,8 @@ def doctor(
     """
     app.settings.update({"stale": True})  # so that nodes are reported even without a leader
     asked = ask_all(app)
-    findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_log_rollback(app, asked)]
+    own_clock = coordinator_checks.own_clock(_skews_ms(asked))
+    findings = [*_certificate(app), *own_clock, *_compare(asked), *_log_rollback(app, asked)]
     if statuses := _statuses(asked):
         findings += _fabric(app, statuses)
         findings += _smoke_tests(app, node) if smoke_test or node else ()
@@ -126,15 +124,8 @@ def _certificate(app: App) -> list[Finding]:
     return [Finding(OK, "certificate", f"{whose} is valid for another {span(left_ms)}")]
 
 
-def _own_clock(asked: list[StatusReply]) -> list[Finding]:
-    skews_ms = sorted(one.skew_ms for one in asked if one.status is not None)
-    if not skews_ms:
-        return []
-    skew_ms = skews_ms[len(skews_ms) // 2]
-    if abs(skew_ms) > SKEW_MS:
-        text = f"this machine is {span(abs(skew_ms))} {'behind' if skew_ms > 0 else 'ahead of'} the coordinators"
-        return [Finding(WARNING, "own clock", text, "synchronise the clock: timedatectl set-ntp true")]
-    return [Finding(OK, "own clock", "agrees with the coordinators")]
+def _skews_ms(asked: list[StatusReply]) -> list[int]:
+    return [reply.skew_ms for reply in asked if reply.status is not None]
 
 
 def _statuses(asked: list[StatusReply]) -> list[Any]:
@@ -184,17 +175,13 @@ def _earlier_routes(app: App, ingresses: Sequence[Any]) -> list[Finding]:
 
 
 def _compare(asked: list[StatusReply]) -> list[Finding]:
-    """The findings about the coordinators, in a fixed order."""
-    answered = [one for one in asked if one.status is not None]
-    findings = [*_reachable(asked)]
-    if not answered:
-        # A restarted coordinator waits for a leader before it can authorise calls.
-        if any(isinstance(one.error, DeadlineExceeded) for one in asked):
-            text = "a coordinator is running but has not seen a leader since it started"
-            findings.append(Finding(PROBLEM, "quorum", text, _after_loss("it")))
-        return findings
-    views = max((one.status for one in answered), key=lambda status: status.term).coordinators
-    return [*findings, *_quorum(answered, views), *_leader(answered), *_log(answered), *_clocks(answered)]
+    """Returns the findings about the coordinators, in a fixed order."""
+    if statuses := _statuses(asked):
+        return [*_reachable(asked), *coordinator_checks.compare(statuses), coordinator_checks.clocks(_skews_ms(asked))]
+    # A restarted coordinator waits for a leader before it can authorise calls.
+    if any(isinstance(reply.error, DeadlineExceeded) for reply in asked):
+        return [*_reachable(asked), coordinator_checks.LEADERLESS_SINCE_START]
+    return _reachable(asked)
 
 
 def ask_all(app: App) -> list[StatusReply]:
@@ -263,73 +250,6 @@ def _reachable(asked: list[StatusReply]) -> list[Finding]:
     return found
 
 
-def _quorum(answered: list[StatusReply], views: Any) -> list[Finding]:
-    engine = answered[0].status.store_engine
-    if engine != "raft":
-        text = f"the engine is {engine}: " + (
-            "etcd provides the quorum" if engine == "etcd" else "it supports only one coordinator"
-        )
-        remedy = "" if engine == "etcd" else f"use store.engine raft and add two more: {_ADD_COORDINATOR}"
-        return [Finding(OK if engine == "etcd" else WARNING, "quorum", text, remedy)]
-    voters = [view.coordinator.id for view in views if view.role in ("leader", "voter")]
-    here = {one.status.coordinator_id for one in answered}
-    alive = sum(name in here for name in voters)
-    needed = len(voters) // 2 + 1
-    text = f"{alive} of {len(voters)} voters answer, {needed} are needed"
-    if alive < needed:
-        # Recover from the survivor with the newest state.
-        newest = max(answered, key=lambda one: one.status.applied_index).status.coordinator_id
-        return [Finding(PROBLEM, "quorum", text, _after_loss(newest))]
-    if len(voters) == 1:
-        return [Finding(WARNING, "quorum", "a single coordinator", f"add two more: {_ADD_COORDINATOR}")]
-    if alive == needed:
-        text += "; one more loss stops writes"
-    missing = [name for name in voters if name not in here]
-    if missing and (alive == needed or len(voters) % 2 == 0):
-        remedy = f"bring {', '.join(missing)} back; if permanently lost: `cloudlessctl cluster remove {missing[0]}`"
-        return [Finding(WARNING, "quorum", text, remedy)]
-    if len(voters) % 2 == 0:
-        remedy = "an even number of voters adds no fault tolerance: add or remove one"
-        return [Finding(WARNING, "quorum", text, remedy)]
-    return [Finding(OK, "quorum", text)]
-
-
-def _after_loss(survivor: str) -> str:
-    """The remedy for a loss of quorum."""
-    return (
-        f"bring voters back; if a majority is permanently lost: stop {survivor}, run `cloudlessctl backup "
-        "restore-quorum --data-dir DIR` on its machine, and start it as the only coordinator"
-    )
-
-
-def _leader(answered: list[StatusReply]) -> list[Finding]:
-    leaders = Counter(one.status.leader_id for one in answered)
-    named = sorted(name for name in leaders if name)
-    if not named:
-        return []  # a problem, which `find_problems` reports
-    if len(named) > 1 or "" in leaders:
-        said = ", ".join(f"{one.status.coordinator_id} reports {one.status.leader_id or 'none'}" for one in answered)
-        return [Finding(WARNING, "leader", said, "retry shortly; if this persists, check the network between them")]
-    return [Finding(OK, "leader", f"{named[0]}, term {max(one.status.term for one in answered)}")]
-
-
-def _log(answered: list[StatusReply]) -> list[Finding]:
-    newest = max(one.status.commit_index for one in answered)
-    found = []
-    for one in answered:
-        behind = newest - one.status.applied_index
-        if behind > BEHIND_ENTRIES:
-            remedy = "check its disk and network; it catches up automatically when both are healthy"
-            found.append(Finding(WARNING, "log", f"{one.status.coordinator_id} is {behind} entries behind", remedy))
-    hashes: dict[int, set[str]] = {}
-    for one in answered:
-        hashes.setdefault(one.status.applied_index, set()).add(one.status.state_hash)
-    if any(len(each) > 1 for each in hashes.values()):
-        return [Finding(PROBLEM, "log", "coordinators at the same log index have different states",
-                        "this is a bug: keep the data directories and restore a backup")]  # fmt: skip
-    return found or [Finding(OK, "log", f"committed up to {newest}, no coordinator is far behind")]
-
-
 def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
     """Checks whether nodes have assignments newer than the log. They ignore the log until it passes that index."""
     led = [one.status for one in asked if one.status is not None and one.status.leader_id]
@@ -358,11 +278,3 @@ def _versions(statuses: list[Any], found: list[Finding]) -> list[Finding]:
         return [Finding(WARNING, "cloudlessctl", *advice)]
     agree = not any(finding.check in ("versions", "agents") for finding in found)
     return [Finding(OK, "versions", statuses[0].version)] if agree else []
-
-
-def _clocks(answered: list[StatusReply]) -> list[Finding]:
-    low, high = min(one.skew_ms for one in answered), max(one.skew_ms for one in answered)
-    if high - low > SKEW_MS:
-        text = f"the coordinators' clocks differ by {span(high - low)}"
-        return [Finding(WARNING, "clocks", text, "synchronise them (NTP); skew affects events and certificates")]
-    return [Finding(OK, "clocks", f"within {max(high - low, 1)} ms of each other")]

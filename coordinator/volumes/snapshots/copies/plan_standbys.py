@@ -23,7 +23,7 @@ from cloudless.coordinator.volumes.snapshots.copies.targets import Target, Targe
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import stalled
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.model import NodeState
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.model import NO_STANDBY, PersistentVolume, VolumePhase
 from cloudless.resources.volume.standby import INTERVAL_MS, StandbyPolicy
 from cloudless.resources.volume.transfer import PAUSED
 
@@ -75,7 +75,7 @@ def _maintain(
         return volume.status.standby.message if volume.status.standby else ""
     if by_default and not copies and (why := default_standbys.volume_obstacle(state, volume)):
         deadlines.passed(deadlines.now_ms + _DEFAULT_RECHECK_MS)
-        return f"cannot get a standby: {why}"
+        return NO_STANDBY + why
     # Another standby would get the damaged files, and a failover could then take it.
     good = (each for each in copies if has_good_versions(volume, each) and _may_keep(state, volume, each))
     if held := next((each for each in good if state.nodes[each.status.node_id].state is NodeState.READY), None):
@@ -112,7 +112,7 @@ def _maintain(
         yield AdvanceVolumeStandby(*TABLE.key(volume), StandbyStep.CREATE, target.node_id)
         return ""
     if best is None:
-        return f"cannot get a standby: {target.obstacle}"
+        return NO_STANDBY + target.obstacle
     return f"its standby should leave {best.status.node_id}, because {flaws[best.metadata.name]}, but {target.obstacle}"
 
 
@@ -121,7 +121,7 @@ def default_obstacle(state: State, volume: PersistentVolume) -> str:
     why = default_standbys.volume_obstacle(state, volume)
     if not why and volume.status.node_id in state.nodes:
         why = _target(state, volume, [volume], "", None).obstacle
-    return why and f"cannot get a standby: {why}"
+    return why and NO_STANDBY + why
 
 
 def _policy(volume: PersistentVolume) -> StandbyPolicy:

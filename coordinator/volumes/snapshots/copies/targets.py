@@ -37,7 +37,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Affinity
 from cloudless.core.syntax.label_matching import replica_labels
 from cloudless.core.syntax.quantity import format_bytes
-from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.model import NO_OTHER_NODE, PersistentVolume
 
 _WEIGHTS: Final = weights_of(SchedulerConfig())  # only the boards' filters are used
 _CAUSES_MAX: Final = 4
@@ -110,7 +110,7 @@ def _first(nodes: Iterable[Node], obstacle: Callable[[Node], str]) -> Target:
             return Target(node.id)
         causes.setdefault(why, []).append(node.id)
     named = [f"{ids[0]}{f' and {len(ids) - 1} more' if ids[1:] else ''}: {why}" for why, ids in causes.items()]
-    return Target("", f"no node fits ({'; '.join(named[:_CAUSES_MAX])})" if named else "there is no other node")
+    return Target("", f"no node fits ({'; '.join(named[:_CAUSES_MAX])})" if named else NO_OTHER_NODE)
 
 
 class TargetRequirements:
