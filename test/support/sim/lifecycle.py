@@ -1,7 +1,8 @@
 """Checks the effect of each reconciler entry on services, system workloads and other workloads' replicas.
 
-The checks are independent of the reconciler's logic. They compare the state after an entry with the states before it
-and at planning time. Replicas are classified as:
+The checks compare the state after an entry with the states before it and at planning time. They take the limits of
+rollouts from `rollout_rules`. From the product they take only what they do not judge: which nodes can take or keep a
+replica, and which fields of a spec its replicas run. Replicas are classified as:
 
 - *staying*: not told to stop, and either unplaced or on a node that is ready and keeps it. Replicas on nodes that are
   unreachable, draining, tainted NoExecute or reclaimed by their owner exist in addition to their replacements.
@@ -20,14 +21,13 @@ from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State, WorkloadKey, is_preempted
 from cloudless.coordinator.workloads.core import replica_deletion
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import must_leave
-from cloudless.coordinator.workloads.core.reconcile.rollout import canary_replicas, step_of, stepwise
-from cloudless.coordinator.workloads.core.reconcile.targets import bounds
-from cloudless.coordinator.workloads.core.records import resources, rollouts
+from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
 from cloudless.coordinator.workloads.core.scheduler.plan import place
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, WorkloadRecord
 from cloudless.core.spec import RolloutStrategy, WorkloadSpec, WorkloadType
+from cloudless.testing.sim import rollout_rules
 
 _MOVED: Final = ("NodeDraining", "Evicted")  # the stop reasons for evacuating a node
 _PREEMPTION_GAP: Final = 10
@@ -90,7 +90,7 @@ class Lifecycle:
         known = self._paused.get(key)
         if known is None or known.generation != record.generation:
             mine = [r for r in state.replicas_of(*key) if r.generation == record.generation and not r.stopping]
-            self._paused[key] = _Paused(record.generation, len(mine), _surge(record))
+            self._paused[key] = _Paused(record.generation, len(mine), rollout_rules.may_be_added(record.spec))
 
     # -- plans --------------------------------------------------------------------------------------------
 
@@ -154,8 +154,7 @@ class Lifecycle:
                 for r in state.replicas_of(*key)
                 if r.generation == given_up[0] and r.id not in before.replicas and not r.stopping
             ]
-            serving = rollouts.serving_revision(was)
-            assert not fresh or (serving is not None and serving.generation == given_up[0]), (
+            assert not fresh or rollout_rules.serving_generation(was) == given_up[0], (
                 f"{_name(key)}: {fresh} are of generation {given_up[0]}, which was rolled back"
             )
         if record.generation == was.generation:
@@ -167,7 +166,7 @@ class Lifecycle:
             f"{_name(key)}: generation {was.generation}, which was itself rolled back to, is rolled back"
         )
         assert was.rollout is None or not was.rollout.paused, f"{_name(key)}: rolled back while it is paused"
-        stable = rollouts.revision_of(was, record.rollout.stable_generation)
+        stable = rollout_rules.revision(was, record.rollout.stable_generation)
         assert stable is not None, f"{_name(key)}: rolled back to generation {record.rollout.stable_generation}"
         same = resources.template_of(stable.spec) == resources.template_of(record.spec)
         assert same, f"{_name(key)}: generation {record.generation} is not the stable one {stable.generation}"
@@ -191,7 +190,7 @@ class Lifecycle:
         `BlueGreen`. Replacements for replicas on unreachable or evacuated nodes do not count. If such a replica returns
         after its replacement was planned, both exist until the next plan chooses one.
         """
-        surge = _surge(record)
+        surge = rollout_rules.may_be_added(record.spec)
         now, earlier = len(staying(state, record)), len(staying(before, was))
         most = max(earlier, record.spec.replicas + surge + len(returned))
         assert now <= most, f"{_name(key)}: {now} replicas stay, of {record.spec.replicas} wanted and {surge} more"
@@ -225,7 +224,7 @@ class Lifecycle:
             now_ready = now_ready | {r.id for r in newest if r.status.phase is ReplicaPhase.SUCCEEDED}
         if len(now_ready) >= len(was_ready):
             return
-        _, floor = bounds(spec.rollout, spec.replicas)
+        floor = rollout_rules.must_stay_available(spec)
         others = [r for r in planned_on.replicas_of(*key) if not r.stopping]
         if any(each.filter == "gpus" for r in others if not r.node_id for each in r.placement.rejections):
             floor = min(floor, max(spec.replicas - 1, spec.rollout.min_available))  # one may hand its GPU over
@@ -261,9 +260,7 @@ class Lifecycle:
         """
         progress = record.rollout
         recreates = record.spec.rollout.strategy is RolloutStrategy.RECREATE
-        if progress is None or progress.generation != record.generation or rollouts.is_complete(progress):
-            return
-        if rollouts.stable_revision(record, progress) is None:
+        if progress is None or not rollout_rules.replaces_stable_version(record):
             return
         new = sum(r.generation == record.generation for r in staying(state, record))
         had = sum(r.generation == record.generation for r in staying(before, record))
@@ -273,18 +270,20 @@ class Lifecycle:
             most = max(had, paused.new + beside)
             assert new <= most, f"{_name(key)}: {new} replicas are of generation {record.generation}, which is paused"
             counted = staying(before, record)
-            if _surge(record) < paused.surge:  # the excess may be on a node that has only just become unreachable
+            if (
+                rollout_rules.may_be_added(record.spec) < paused.surge
+            ):  # the excess may be on a node that has only just become unreachable
                 counted = [r for r in before.replicas_of(*key) if not r.stopping]
-            if len(counted) <= record.spec.replicas + _surge(record):
+            if len(counted) <= record.spec.replicas + rollout_rules.may_be_added(record.spec):
                 serving = ready(before, key) & {r.id for r in staying(before, record)}
                 # A plan made before the pause may be committed after it, without effect. Only actual stops count.
                 stops = {s.replica_id for s in plan.stops if s.reason == "Replaced"} & serving
                 replaced = sorted(stops - {r.id for r in state.replicas_of(*key) if not r.stopping})
                 assert not replaced, f"{_name(key)}: {replaced} are replaced by a rollout that is paused"
-        step = step_of(record.spec.rollout, progress)
-        if not progress.paused and step is not None and stepwise(record, progress):
-            most = max(had, canary_replicas(step, record.spec.replicas) + beside)
-            assert new <= most, f"{_name(key)}: {new} replicas are new at a step of {step.weight} %"
+        if not progress.paused and (limit := rollout_rules.canary_limit(record)) is not None:
+            assert new <= max(had, limit + beside), (
+                f"{_name(key)}: {new} replicas are new at a step that allows {limit}"
+            )
 
     # -- type system --------------------------------------------------------------------------------------
 
@@ -395,14 +394,6 @@ def ready(state: State, key: WorkloadKey) -> set[str]:
         and (node := state.nodes.get(r.node_id)) is not None
         and node.state is NodeState.READY
     }
-
-
-def _surge(record: WorkloadRecord) -> int:
-    """The number of replicas by which a rollout may exceed the desired count."""
-    surge, _ = bounds(record.spec.rollout, record.spec.replicas)
-    if record.spec.rollout.strategy is RolloutStrategy.BLUE_GREEN:
-        return max(surge, record.spec.replicas)
-    return surge
 
 
 def _returned(planned_on: State, before: State, record: WorkloadRecord) -> list[Replica]:

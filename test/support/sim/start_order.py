@@ -12,7 +12,6 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core import spec as s
 from cloudless.core.model import Replica, ReplicaPhase
@@ -20,6 +19,7 @@ from cloudless.core.rules import defaults
 from cloudless.core.rules.validation import validate_spec
 from cloudless.errors import CloudlessError
 from cloudless.testing.sim.clients import REFUSED
+from cloudless.testing.sim.rollout_rules import serving_generation
 from cloudless.testing.sim.world import World
 
 NAMESPACE: Final = "chain"
@@ -151,5 +151,5 @@ def _newest(state: State, name: str) -> list[Replica]:
 def _serving(state: State, name: str) -> list[Replica]:
     """The replicas that run while an update is prepared. They satisfy a dependent that only starts again."""
     record = state.workloads.get((NAMESPACE, name))
-    revision = serving_revision(record) if record is not None else None
-    return [r for r in state.replicas_of(NAMESPACE, name) if revision and r.generation == revision.generation]
+    generation = serving_generation(record) if record is not None else None
+    return [r for r in state.replicas_of(NAMESPACE, name) if r.generation == generation]

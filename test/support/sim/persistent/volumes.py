@@ -22,7 +22,6 @@ from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.core.model import AssignedVolume, Replica, ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
-from cloudless.resources.volume.thin import size_for
 from cloudless.testing.fakes.volume_disk import FakeVolumeDisk
 
 if TYPE_CHECKING:
@@ -140,7 +139,10 @@ class VolumeChecks:
             more = more and not (status.thin and earlier)  # its node bounds it, and the log only follows
             if more and earlier and earlier.spec.size_bytes and status.node_size_bytes > earlier.status.node_size_bytes:
                 # It has a size, but its use passed that before it left the pool. Its node refuses what is not lent.
-                more = status.size_bytes != size_for(earlier.status.size_bytes, status.node_size_bytes)
+                # The log may follow by what the file system needs: a quarter and 256 MiB, rounded up to the next GiB.
+                needed_bytes = status.node_size_bytes * 5 // 4
+                is_outgrown = earlier.status.size_bytes < needed_bytes
+                more = not (is_outgrown and 0 < status.size_bytes - needed_bytes - 2**28 <= 2**30)
             if more and (owner := state.nodes[status.node_id].device.owner) is not None:
                 here = (each for each in held if each.status.node_id == status.node_id)
                 # The node deletes a default standby that has given way before it creates or grows anything.
