@@ -370,7 +370,7 @@ class _Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[mi
     """Writes certificates as readable block scalars."""
 
 
-def _write_text(dumper: Any, value: str) -> Any:
+def _write_text(dumper: _Dumper, value: str) -> Any:
     style = "|" if value.startswith("-----BEGIN ") else None
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=style)
 

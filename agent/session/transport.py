@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import grpc
 import grpc.aio
@@ -24,6 +24,11 @@ from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.channel import SESSION_OPTIONS, error_from_rpc, open_channel, write_to
 from cloudless.identity.credentials import Credentials
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from cloudless.api.v1 import site_pb2_grpc
 
 Out = TypeVar("Out")
 In = TypeVar("In")
@@ -167,7 +172,7 @@ class Connection:
         return self._open(self._sites.ReachConsole)
 
     @property
-    def _sites(self) -> Any:
+    def _sites(self) -> site_pb2_grpc.SiteServiceStub:
         from cloudless.api.v1 import site_pb2_grpc  # most nodes never need it
 
         return site_pb2_grpc.SiteServiceStub(self._channel)  # type: ignore[no-untyped-call]
@@ -200,7 +205,7 @@ class Connection:
         answer = await self._ask(stub.ResolveAccessKey, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
         return str(answer.secret_access_key)
 
-    async def _ask(self, method: Any, request: Any, *, timeout_s: float = _SECRETS_TIMEOUT_S) -> Any:
+    async def _ask(self, method: Any, request: Message, *, timeout_s: float = _SECRETS_TIMEOUT_S) -> Any:
         try:
             return await method(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:

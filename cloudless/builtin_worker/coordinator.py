@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 import grpc
 
@@ -13,6 +13,9 @@ from cloudless.api.v1 import builtin_pb2_grpc
 from cloudless.errors import DeadlineExceeded, Unauthenticated, Unavailable
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import channel_options, error_from_rpc
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 TIMEOUT_S: Final = 15.0
 _CLOSE_GRACE_S: Final = 60.0
@@ -33,7 +36,7 @@ class Coordinator:
         for channel in filter(None, (self._channel, *self._closing.values())):
             await channel.close()
 
-    async def call(self, method: str, request: Any, *, wait_s: float = 0) -> Any:
+    async def call(self, method: str, request: Message, *, wait_s: float = 0) -> Any:
         """One attempt. Raises CloudlessError."""
         channel = self._channel = self._channel or self._open()
         metadata = ((AUTHORIZATION_METADATA, f"Bearer {self._read('CLOUDLESS_TOKEN_FILE').decode().strip()}"),)

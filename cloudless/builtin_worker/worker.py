@@ -7,7 +7,7 @@ import contextlib
 import logging
 import traceback
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.tasks import TaskSet, cancel_all
@@ -19,6 +19,9 @@ from cloudless.builtin_worker.task import Failed, Task
 from cloudless.errors import CloudlessError, InvalidArgument, Unauthenticated
 from cloudless.workflow.engine.limits import MESSAGE_CHARS_MAX
 from cloudless.workflow.engine.values import json_values
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 log = logging.getLogger(__name__)
 
@@ -82,7 +85,7 @@ class Worker:
             for leased in (await self._call("PollBuiltinTasks", request, wait_s=POLL_S)).tasks:
                 self._running.spawn(self._serve(leased))
 
-    async def _call(self, method: str, request: Any, *, wait_s: float = 0) -> Any:
+    async def _call(self, method: str, request: Message, *, wait_s: float = 0) -> Any:
         """Retries until a coordinator decides. A refused token is retried too, because the agent renews it."""
         backoff = Backoff(first_s=0.2, max_s=3.0)
         while True:
@@ -122,7 +125,7 @@ class Worker:
             await asyncio.sleep(leased.lease_ms / 3000)
             await self._call("RenewBuiltinTask", pb.RenewBuiltinTaskRequest(task=leased.task))
 
-    async def _attempt(self, leased: Any) -> Any:
+    async def _attempt(self, leased: Any) -> pb.SettleBuiltinTaskRequest:
         task = Task(json_values.decode(leased.input_json), leased.task.key, leased.task.attempt)
         try:
             if leased.has_secrets:
@@ -168,7 +171,7 @@ async def outcome(task_type: str, task: Task, outside: OutboundClient, timeout_s
         task.info = {name: task.redacted(value) for name, value in task.info.items()}
 
 
-def _report(leased: Any, task: Task, result: str | Failed) -> Any:
+def _report(leased: Any, task: Task, result: str | Failed) -> pb.SettleBuiltinTaskRequest:
     info = json_values.encode(task.info) if task.info else ""
     request = pb.SettleBuiltinTaskRequest(task=leased.task, info_json=info if len(info) <= INFO_BYTES_MAX else "")
     if isinstance(result, str):

@@ -4,7 +4,7 @@ empty one looks as if it had lost its data, and then writes new data that cannot
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cloudless.changes.change import Change, Key, Resource, Stored
 from cloudless.changes.finding import Finding, Level, Reason
@@ -13,6 +13,9 @@ from cloudless.changes.writers import program_of
 from cloudless.core.replacing import replace
 from cloudless.core.spec import all_containers
 from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, PERSISTENT_VOLUME
+
+if TYPE_CHECKING:
+    from cloudless.resources.volume.model import VolumeSpec
 
 # By the prefix of a mount's name: the mounts that the same line of a Compose file can turn into.
 _SAME_SOURCE: Final = {
@@ -36,7 +39,7 @@ class _Mount(NamedTuple):
     data: _Data | None  # None: it holds nothing that outlasts a replica
 
 
-def with_location(stored: Any, wanted: Any, *, is_claim: bool = False) -> Any:
+def with_location(stored: VolumeSpec, wanted: VolumeSpec, *, is_claim: bool = False) -> VolumeSpec:
     """The spec of a volume that exists. A manifest that names no directory, share or disk gets the stored one.
     `is_claim`: it has that of a PersistentVolume. Release 0.2 ignored those, so its data may be in the volume."""
     if not (stored.directory or stored.share or stored.disk):

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2
 
 _NAMED_MAX: Final = 10
 
@@ -93,7 +96,7 @@ def refusal(findings: Iterable[Finding], consequence: str = "") -> CloudlessErro
     return error(message, reason=str(first.reason), remedy=first.remedy)
 
 
-def other_warnings(response: Any) -> list[str]:
+def other_warnings(response: app_pb2.ApplyAppResponse | app_pb2.RollbackAppResponse) -> list[str]:
     """Of an ApplyApp or a RollbackApp, whose `warnings` repeat the findings for clients that know none."""
     repeated = {str(Finding.of(each)) for each in response.plan.findings}
     return [each for each in response.warnings if each not in repeated]

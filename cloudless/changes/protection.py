@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from functools import reduce
 from operator import attrgetter
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.changes.change import Change, Intent, Resource
 from cloudless.changes.finding import Finding, Level, Reason
@@ -18,6 +18,9 @@ from cloudless.core.syntax.labels import COMPOSE_SERVICE, DECLARED, DOMAIN
 from cloudless.resources import registered
 from cloudless.resources.document import document_class
 from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.resources.ingress.model import IngressSpec
 
 # The attribute of each setting, by its path in a manifest's spec.
 _SNAPSHOTS: Final = {
@@ -72,7 +75,7 @@ def undeclared(resource: Resource) -> list[str]:
     return [name for name in settings(resource) if name not in _declared(resource)]
 
 
-def by_hand(ingress: Resource) -> Any:
+def by_hand(ingress: Resource) -> IngressSpec | None:
     """Returns a spec with only the restrictions that no file states, or None. Of a route of an earlier release that
     is not known."""
     annotations = ingress.metadata.annotations

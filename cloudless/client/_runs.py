@@ -92,7 +92,7 @@ def _outcome(namespace: str, id: int, left_ms: Callable[[], int] | None) -> Step
             return message.run
 
 
-def _feed(request: Any, left_ms: Callable[[], int] | None, *, revision: int) -> Feed:
+def _feed(request: run_pb2.WatchWorkflowRunRequest, left_ms: Callable[[], int] | None, *, revision: int) -> Feed:
     """Each stream begins with the whole run, so there is no position to resume from."""
     return Feed(
         _SERVICE, "WatchWorkflowRun", lambda _: request, left_ms=left_ms, revision=revision, revision_of=lambda _: 1

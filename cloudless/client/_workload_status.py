@@ -14,20 +14,20 @@ def has_runs(workload: Any) -> bool:
     return workload.spec.type in (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
 
 
-def can_complete(workload: Any) -> bool:
+def can_complete(workload: types_pb2.Workload) -> bool:
     return has_runs(workload) or workload.spec.restart_policy.keep_finished
 
 
-def newest_run(workload: Any) -> Any | None:
+def newest_run(workload: types_pb2.Workload) -> Any | None:
     """The newest run that was not skipped."""
     return next((run for run in reversed(workload.runs) if run.phase != types_pb2.RUN_PHASE_SKIPPED), None)
 
 
-def is_sleeping(workload: Any) -> bool:
+def is_sleeping(workload: types_pb2.Workload) -> bool:
     return bool(workload.status.phase == types_pb2.WORKLOAD_PHASE_SLEEPING)
 
 
-def is_stopped(workload: Any) -> bool:
+def is_stopped(workload: types_pb2.Workload) -> bool:
     """Whether it is stopped for a reason that no connection lifts."""
     return any(reason != "sleep" for reason in workload.stopped_by)
 
@@ -47,7 +47,7 @@ def is_available(workload: Any) -> bool:
     return workload.status.phase == types_pb2.WORKLOAD_PHASE_AVAILABLE and not surplus
 
 
-def is_complete(workload: Any) -> bool:
+def is_complete(workload: types_pb2.Workload) -> bool:
     """Whether the newest run of a job or cron succeeded, and none is active; or every replica has exited with 0."""
     if not has_runs(workload):
         return 0 < workload.status.desired <= workload.status.completed and is_available(workload)
@@ -55,7 +55,7 @@ def is_complete(workload: Any) -> bool:
     return run is not None and run.phase == types_pb2.RUN_PHASE_SUCCEEDED and _is_settled(workload)
 
 
-def _is_settled(workload: Any) -> bool:
+def _is_settled(workload: types_pb2.Workload) -> bool:
     """Whether no run of the latest generation is active or pending."""
     return workload.status.phase not in (
         types_pb2.WORKLOAD_PHASE_PENDING,
@@ -64,7 +64,7 @@ def _is_settled(workload: Any) -> bool:
     )
 
 
-def failure(workload: Any, *, since_generation: int = 0, of_runs: bool = False) -> CloudlessError | None:
+def failure(workload: types_pb2.Workload, *, since_generation: int = 0, of_runs: bool = False) -> CloudlessError | None:
     """The error that ends a wait for the workload; None if the wait can continue.
 
     `since_generation` is the generation when the wait began, so that a later automatic rollback counts as a failure.
@@ -95,7 +95,7 @@ def failure(workload: Any, *, since_generation: int = 0, of_runs: bool = False) 
     return _rollout_failure(workload, since_generation)
 
 
-def _rollout_failure(workload: Any, since_generation: int) -> CloudlessError | None:
+def _rollout_failure(workload: types_pb2.Workload, since_generation: int) -> CloudlessError | None:
     name, progress = workload.metadata.name, workload.rollout
     if progress.generation != workload.generation:
         return None  # the status is still that of an earlier generation

@@ -7,7 +7,7 @@ import json
 import re
 from contextlib import aclosing
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
 from yarl import URL
@@ -24,6 +24,10 @@ from cloudless.identity.channel import MAX_MESSAGE_BYTES, REQUEST_AGE_METADATA
 from cloudless.transcoding.messages import fill, to_json
 from cloudless.transcoding.routes import Route, find_among
 from cloudless.transcoding.statuses import words_of
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
 
 PREFIX: Final = "/v1/"
 _OPENAPI: Final = "/v1/openapi.json"
@@ -49,7 +53,7 @@ def is_stream(route: Route) -> bool:
     return bool(rpcs()[route.method].descriptor.server_streaming)
 
 
-async def json_of(message: Any) -> str:
+async def json_of(message: Message) -> str:
     return to_json(message) if message.ByteSize() <= LARGE_BYTES else await asyncio.to_thread(to_json, message)
 
 

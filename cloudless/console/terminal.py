@@ -87,5 +87,5 @@ async def _output(exchange: Exchange, socket: web.WebSocketResponse, requests: a
             pass
 
 
-def _size(size: Start | Resize) -> Any:
+def _size(size: Start | Resize) -> session_pb2.TerminalSize:
     return session_pb2.TerminalSize(columns=size.columns, rows=size.rows)

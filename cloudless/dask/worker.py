@@ -16,10 +16,13 @@ import sys
 import tempfile
 import threading
 import warnings
-from typing import Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import cloudless.dask
 from cloudless.dask.links import Channel, Link
+
+if TYPE_CHECKING:
+    from distributed.security import Security
 
 CERTIFICATE: Final = "CLOUDLESS_DASK_CERTIFICATE"
 KEY: Final = "CLOUDLESS_DASK_KEY"
@@ -62,7 +65,7 @@ class _Output(io.TextIOWrapper):
 class _Routes:
     """Reaches the workers of this node directly, and all else through the caller. The first link is the caller's."""
 
-    def __init__(self, name: str, listener: socket.socket, security: Any) -> None:
+    def __init__(self, name: str, listener: socket.socket, security: Security) -> None:
         from cloudless.dask import comms
 
         self._host, port = listener.getsockname()

@@ -12,7 +12,11 @@ from cloudless.deploy import Deployed
 from cloudless.errors import Conflict, FailedPrecondition
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from cloudless.api.v1 import app_pb2, types_pb2
     from cloudless.manifest.compose_model import ComposeModel
+    from cloudless.resources.app.model import App
 
 Name = tuple[str, str]  # a kind, as in a manifest, and a name
 UNLABELLED: Final = f"!{COMPOSE_PROJECT}"  # selects what belongs to no project, such as anonymous volumes
@@ -46,7 +50,7 @@ def _selector(project: str) -> str:
     return f"{COMPOSE_PROJECT}={label_value(project)}"
 
 
-def is_app_of(app: Any | None, project: str) -> bool:
+def is_app_of(app: app_pb2.App | None, project: str) -> bool:
     return app is not None and app.metadata.labels.get(COMPOSE_PROJECT) == label_value(project)
 
 
@@ -59,7 +63,7 @@ def service_of(resource: Any) -> str:
     return str(resource.metadata.labels.get(COMPOSE_SERVICE, ""))
 
 
-def check_app(app: Any | None, project: str) -> None:
+def check_app(app: app_pb2.App | None, project: str) -> None:
     """Raises Conflict if the project would replace an app that is something else."""
     if app is not None and app.history and not is_app_of(app, project):
         theirs = app.metadata.labels.get(COMPOSE_PROJECT)
@@ -97,7 +101,9 @@ def check_directory(
             )
 
 
-def adopted_names(deployed: Deployed, namespace: str, model: ComposeModel, app: Any | None) -> dict[str, str]:
+def adopted_names(
+    deployed: Deployed, namespace: str, model: ComposeModel, app: app_pb2.App | App | None
+) -> dict[str, str]:
     """`ComposeSettings.adopted`. A service keeps the name that `apply -f` gave it, even after `down`: its anonymous
     volumes are named after its workload, and other resources may refer to its Service."""
     project, here = label_value(model.name), [(namespace, "")]
@@ -160,7 +166,7 @@ def orphans(workloads: Iterable[Any], model: ComposeModel) -> list[Any]:
     return [each for each in workloads if service_of(each) not in defined and not is_one_off(each)]
 
 
-def orphan_warning(workload: Any, command: str = "") -> str:
+def orphan_warning(workload: types_pb2.Workload, command: str = "") -> str:
     namespace, name = workload.metadata.namespace, workload.metadata.name
     command = command or f"cloudlessctl -n {namespace} delete workload/{name} service/{name}"
     return (
@@ -199,7 +205,7 @@ def with_secrets(resources: Mapping[Name, Any], configs: Iterable[Any]) -> set[N
     return found & resources.keys()
 
 
-def proxy_configs(resources: Mapping[Name, Any]) -> list[Any]:
+def proxy_configs(resources: Mapping[Name, Message]) -> list[Any]:
     return [each for (kind, _), each in resources.items() if kind == "ProxyConfig"]
 
 

@@ -17,6 +17,7 @@ from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources import WORKLOAD, registered
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
     from cloudless.manifest.compose_model import ComposeModel
     from cloudless.resources.document import Document
 
@@ -113,7 +114,9 @@ class Fabric:
         return lambda name: recorded().get(name, absent)
 
 
-def check_schemas(members: Iterable[Any], document: Document, *, program: str, consequence: str = "") -> None:
+def check_schemas(
+    members: Iterable[types_pb2.Coordinator], document: Document, *, program: str, consequence: str = ""
+) -> None:
     """Raises FailedPrecondition (UpgradeNotFinished) if a coordinator would silently drop a field of the document."""
     for member in members:
         if 0 < member.schema < document.required_schema():

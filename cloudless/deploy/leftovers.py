@@ -11,6 +11,7 @@ from cloudless.deploy import Deployed, compose_apps
 from cloudless.errors import FailedPrecondition
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
     from cloudless.manifest import Parsed
 
 _PROTECTIONS: Final = ("basic_auth", "forward_auth", "login", "allow_from", "deny_from", "private")
@@ -65,7 +66,9 @@ def _key(resource: Any) -> tuple[str, str]:
     return resource.metadata.namespace, resource.metadata.name
 
 
-def orphans_of(deployed: Deployed, read: Parsed, are_two: Callable[[str, str], bool] = lambda *_: False) -> list[Any]:
+def orphans_of(
+    deployed: Deployed, read: Parsed, are_two: Callable[[str, str], bool] = lambda *_: False
+) -> list[types_pb2.Workload]:
     """The workloads of the projects in `read` whose services have left the files."""
     found = []
     for model in read.projects:

@@ -25,6 +25,7 @@ from cloudless.wording import listed
 if TYPE_CHECKING:
     from cloudless.deploy.fabric import Fabric
     from cloudless.manifest import Parsed
+    from cloudless.resources.configmap.model import ConfigMapSpec
 
 # Returns the ConfigMapSpec, or the values of a Secret, by that kind and its name; None if there is none.
 Lookup: TypeAlias = Callable[[str, str], Any]
@@ -82,7 +83,7 @@ def _digests(files: Volume, lookup: Lookup) -> Iterator[tuple[str, str]]:
                 yield path, upload_digest(values[key], mode or source.default_mode or default_mode)
 
 
-def _values(config_map: Any) -> dict[str, bytes]:
+def _values(config_map: ConfigMapSpec) -> dict[str, bytes]:
     if config_map is None:
         return {}
     texts = {key: text.encode() for key, text in config_map.data.items()}

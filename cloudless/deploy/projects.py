@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label, label_value
@@ -13,6 +13,8 @@ from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.deploy import Deployed, compose_apps
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2
+    from cloudless.core.spec import WorkloadSpec
     from cloudless.deploy.app_write import AppWrite
     from cloudless.manifest import Parsed, Source
     from cloudless.manifest.compose_model import ComposeModel
@@ -122,11 +124,11 @@ def app_write(
     return AppWrite(read, request, uploads, orphans, joined, is_new=not workloads)
 
 
-def volumes_of(spec: Any) -> set[str]:
+def volumes_of(spec: WorkloadSpec) -> set[str]:
     return {each.persistent.name for each in spec.volumes if each.persistent and each.persistent.name}
 
 
-def _source(model: ComposeModel, settings: ComposeSettings) -> Any:
+def _source(model: ComposeModel, settings: ComposeSettings) -> app_pb2.AppSource:
     from cloudless.api.v1 import app_pb2
 
     def relative(path: object) -> str:

@@ -13,7 +13,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.resources import NAMESPACE, WORKLOAD
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import app_pb2
+    from cloudless.api.v1 import app_pb2, configmap_pb2
     from cloudless.manifest import Source
     from cloudless.resources.document import Document
 
@@ -71,7 +71,7 @@ def app_request(
     source: app_pb2.AppSource,
     *,
     stored: Iterable[tuple[str, str]] = (),
-) -> tuple[app_pb2.ApplyAppRequest, list[Any]]:
+) -> tuple[app_pb2.ApplyAppRequest, list[configmap_pb2.PutConfigMapRequest]]:
     """The request, and the PutConfigMapRequests of large uploads. Send those first, after a dry run of the request has
     passed; each is named after its content, so it changes nothing that runs.
 
@@ -108,7 +108,7 @@ def app_request(
     return request, _take_uploads(request)
 
 
-def _take_uploads(request: app_pb2.ApplyAppRequest) -> list[Any]:
+def _take_uploads(request: app_pb2.ApplyAppRequest) -> list[configmap_pb2.PutConfigMapRequest]:
     candidates = [each for each in request.content.resources if COMPOSE_UPLOAD in each.configmap.metadata.labels]
     excess_bytes, uploads = request.ByteSize() - _INLINE_BYTES_MAX, []
     for resource in sorted(candidates, key=lambda each: -each.ByteSize()):

@@ -28,6 +28,7 @@ from cloudless.request_size import check_request_size
 if TYPE_CHECKING:
     from cloudless.api.v1 import app_pb2
     from cloudless.deploy.app_write import AppWrite
+    from cloudless.manifest.documents import Manifest
 
 T = TypeVar("T")
 
@@ -236,7 +237,7 @@ class Deployment:
         for note in preview.unpulled(self._before, self._read.manifests):
             self._fabric.note(note)
 
-    def _tried(self, workloads: Sequence[Any]) -> list[Outcome]:
+    def _tried(self, workloads: Sequence[Manifest]) -> list[Outcome]:
         return list(Writes(self._fabric, workloads, dry_run=True, erase_data=self._options.erase_data).workloads())
 
     def _refuse_in_advance(self) -> None:

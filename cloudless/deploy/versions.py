@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Any, cast
 from cloudless.core.syntax.labels import APP, DECLARED
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from cloudless.deploy.fabric import Fabric
     from cloudless.resources import Kind
     from cloudless.resources.document import Document
 
 
-def to_manifest(kind: Kind, item: Any) -> dict[str, Any]:
+def to_manifest(kind: Kind, item: Message) -> dict[str, Any]:
     from cloudless.api.v1.convert import from_proto
     from cloudless.manifest import documents
     from cloudless.resources.document import field_types

@@ -11,7 +11,7 @@ import re
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor import Descriptor, FieldDescriptor, MethodDescriptor
@@ -24,6 +24,9 @@ from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.transcoding.inline_json import is_inline, name_of
 from cloudless.transcoding.messages import found
 from cloudless.transcoding.routes import Route
+
+if TYPE_CHECKING:
+    from google.protobuf import descriptor_pb2
 
 _ABOUT: Final = """\
 The Cloudless API over HTTP and JSON. Each coordinator serves it at `listen.http`.
@@ -71,7 +74,7 @@ class Api:
         method: MethodDescriptor = self._pool.FindServiceByName(service).methods_by_name[name]
         return method
 
-    def _read_comments(self, file: Any) -> None:
+    def _read_comments(self, file: descriptor_pb2.FileDescriptorProto) -> None:
         names: dict[tuple[int, ...], str] = {}
 
         def walk(message: Any, path: tuple[int, ...], scope: str) -> None:

@@ -6,13 +6,16 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 
 from cloudless.api.v1 import app_follower_pb2_grpc
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import channel_options, error_from_rpc
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_follower_pb2
 
 TIMEOUT_S: Final = 120.0
 _UPLOAD_S: Final = 1800.0
@@ -26,7 +29,7 @@ class Api:
         with _connected() as (stub, metadata):
             return getattr(stub, method)(request, timeout=TIMEOUT_S, metadata=metadata)
 
-    def upload(self, requests: Iterator[Any]) -> list[Any]:
+    def upload(self, requests: Iterator[app_follower_pb2.ImportBuiltImageRequest]) -> list[Any]:
         """The images that a node imported."""
         with _connected() as (stub, metadata):
             responses = stub.ImportBuiltImage(requests, timeout=_UPLOAD_S, metadata=metadata)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Final
 
 from cloudless.api.v1 import app_follower_pb2 as pb
 from cloudless.core.containers.spec_passwords import passwords_among
@@ -109,7 +109,7 @@ def _distribute(api: Api, request: pb.ApplyGitCommitRequest, key: str, archive: 
         archive.unlink()
 
 
-def _chunks(file: IO[bytes], node: str, reference: str) -> Iterator[Any]:
+def _chunks(file: IO[bytes], node: str, reference: str) -> Iterator[pb.ImportBuiltImageRequest]:
     yield pb.ImportBuiltImageRequest(start={"node_id": node, "reference": reference})
     while data := file.read(_CHUNK_BYTES):
         yield pb.ImportBuiltImageRequest(data=data)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api.v1 import secret_pb2
 from cloudless.core.syntax.labels import GIT_OF
@@ -10,10 +10,13 @@ from cloudless.core.translated.compose_names import digest
 from cloudless.git_follower.names import NAME
 from cloudless.resources.app import git
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_git_pb2, spec_pb2
+
 Secrets = dict[str, dict[str, bytes]]
 
 
-def move(source: Any, url: str) -> git.Address:
+def move(source: app_git_pb2.AppGitSource, url: str) -> git.Address:
     """Sets the URL of an AppGitSource. Raises InvalidArgument."""
     address = git.parse_url(url)
     if source.url and git.parse_url(source.url).origin != address.origin:  # a credential is for one server
@@ -22,7 +25,9 @@ def move(source: Any, url: str) -> git.Address:
     return address
 
 
-def secrets_for(app: str, source: Any, credentials: dict[str, bytes], env: bytes | None) -> tuple[Secrets, str]:
+def secrets_for(
+    app: str, source: app_git_pb2.AppGitSource, credentials: dict[str, bytes], env: bytes | None
+) -> tuple[Secrets, str]:
     """Names the secrets in `source`. Returns them, and the public half of a new deploy key if one is needed."""
     address, written, public_key = git.parse_url(source.url), {}, ""
     if address.scheme == "ssh" and not credentials and not source.credentials_secret:
@@ -36,7 +41,7 @@ def secrets_for(app: str, source: Any, credentials: dict[str, bytes], env: bytes
     return written, public_key
 
 
-def secret_request(app: Any, name: str, data: dict[str, bytes]) -> secret_pb2.PutSecretRequest:
+def secret_request(app: spec_pb2.Metadata, name: str, data: dict[str, bytes]) -> secret_pb2.PutSecretRequest:
     """`app` is the app's metadata."""
     metadata = {"namespace": app.namespace, "name": name, "labels": {GIT_OF: app.name}}
     return secret_pb2.PutSecretRequest(metadata=metadata, type="Opaque", data=data, audiences=[NAME])

@@ -24,7 +24,7 @@ class PinnedSsh(SSHVendor):
 
     def run_command(  # type: ignore[override]
         self, host: str, command: bytes, username: str | None = None, port: int | None = None, **options: Any
-    ) -> Any:
+    ) -> _Connection:
         key = self._key()
         transport = paramiko.Transport(socket.create_connection((host, port or 22), self._timeout_s))
         try:

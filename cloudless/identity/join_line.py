@@ -16,7 +16,10 @@ import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
 
 LINUX: Final = "linux"
 MACOS: Final = "macos"  # also the name of its script, as is the next
@@ -136,7 +139,7 @@ def line_for(
 
 
 def host_lines_for(
-    jwt: str, download: Any, *, node: str = "", dedicated: bool = False, new_identity: bool = False
+    jwt: str, download: control_pb2.JoinDownload, *, node: str = "", dedicated: bool = False, new_identity: bool = False
 ) -> dict[str, str]:
     """Returns the lines for MACOS and WINDOWS, or none if the `JoinDownload` message does not offer their scripts."""
     if not (download.macos_sha256 and download.windows_sha256):

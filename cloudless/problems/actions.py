@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import types_pb2
 from cloudless.problems.model import Action, Facts, Problem
@@ -18,11 +18,16 @@ from cloudless.resources.access.model import GATEWAY_LABEL
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.resources.volume.model import external_location
 
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from cloudless.api.v1 import app_pb2, control_pb2, ingress_pb2, volume_pb2
+
 _Rule = Callable[[Problem, Any, Facts], Iterator[Action]]  # with the problem's resource, or None
 _CANDIDATES_MAX: Final = 3  # more nodes than this are a choice that needs the list of nodes
 
 
-def actions_of(problem: Problem, resource: Any, facts: Facts) -> tuple[Action, ...]:
+def actions_of(problem: Problem, resource: Message | None, facts: Facts) -> tuple[Action, ...]:
     rule = _RULES.get(problem.kind)
     return () if rule is None else tuple(rule(problem, resource, facts))
 
@@ -49,7 +54,7 @@ def _candidates(facts: Facts) -> list[str]:
     return ready if len(ready) <= _CANDIDATES_MAX else []
 
 
-def _of_node(problem: Problem, view: Any, _: Facts) -> Iterator[Action]:
+def _of_node(problem: Problem, view: control_pb2.NodeView, _: Facts) -> Iterator[Action]:
     name = problem.name
     if problem.reason == "CertificateExpired":
         warning = f"The device named {name} may rejoin the fabric once. Approve it only if you trust it."
@@ -63,7 +68,7 @@ def _of_node(problem: Problem, view: Any, _: Facts) -> Iterator[Action]:
         yield _call("Drain", "UpdateNode", {"id": name, "draining": True}, warning, loses=True)
 
 
-def _of_volume(problem: Problem, volume: Any, facts: Facts) -> Iterator[Action]:
+def _of_volume(problem: Problem, volume: volume_pb2.PersistentVolume, facts: Facts) -> Iterator[Action]:
     if problem.reason == "FilesDamaged":
         warning = "The damaged blocks are rewritten from its standby or a snapshot."
         yield _call("Repair", "ScrubVolume", _named(problem, action="SCRUB_ACTION_REPAIR"), warning)
@@ -79,13 +84,13 @@ def _of_volume(problem: Problem, volume: Any, facts: Facts) -> Iterator[Action]:
         yield _call("Fail over", "TransferVolume", _named(problem, kind="TRANSFER_KIND_FAILOVER"), warning, loses=True)
 
 
-def _can_fail_over(volume: Any, facts: Facts) -> bool:
+def _can_fail_over(volume: volume_pb2.PersistentVolume, facts: Facts) -> bool:
     key = volume.metadata.namespace, volume.metadata.name
     has_copy = volume.status.standby.synced_at_ms or key in volumes_with_snapshots(facts)
     return bool(has_copy) and not external_location(volume.spec)
 
 
-def _of_workload(problem: Problem, workload: Any, _: Facts) -> Iterator[Action]:
+def _of_workload(problem: Problem, workload: types_pb2.Workload, _: Facts) -> Iterator[Action]:
     if problem.reason == "RolloutFailed" and workload.generation > 1:
         request = _named(problem, action="ROLLOUT_ACTION_UNDO")
         yield _call("Roll back", "ControlRollout", request, "Its replicas are replaced with the previous version.")
@@ -93,7 +98,7 @@ def _of_workload(problem: Problem, workload: Any, _: Facts) -> Iterator[Action]:
         yield _call("Run again", "StartRun", _named(problem), "A new run starts now.")
 
 
-def _of_app(problem: Problem, app: Any, _: Facts) -> Iterator[Action]:
+def _of_app(problem: Problem, app: app_pb2.App, _: Facts) -> Iterator[Action]:
     if problem.reason in ("UpdateAvailable", "UpdateSkipped"):
         warning = "The app stops for a snapshot of its volumes, and starts with the new images."
         yield _call("Update", "UpdateApp", _named(problem), warning)
@@ -121,7 +126,7 @@ def _of_storage(problem: Problem, _: Any, __: Facts) -> Iterator[Action]:
         yield _call("Remove the node", "RemoveNode", {"id": problem.name}, warning, loses=True)
 
 
-def _of_ingress(problem: Problem, _: Any, facts: Facts) -> Iterator[Action]:
+def _of_ingress(problem: Problem, _: ingress_pb2.Ingress | None, facts: Facts) -> Iterator[Action]:
     if problem.reason == "NoIngressNode":
         yield from map(_make_ingress_node, _candidates(facts))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import problem_pb2
 from cloudless.problems.model import Problem
@@ -11,7 +11,7 @@ from cloudless.problems.model import Problem
 CAUSE_CHARACTERS_MAX: Final = 500
 
 
-def to_message(problem: Problem) -> Any:
+def to_message(problem: Problem) -> problem_pb2.Problem:
     return problem_pb2.Problem(
         id=problem.id,
         severity=problem.severity,

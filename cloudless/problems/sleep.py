@@ -6,7 +6,7 @@ The test is whether the device sleeps at all, not whether it sleeps at this hour
 from __future__ import annotations
 
 from itertools import groupby
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import types_pb2 as pb
 
@@ -22,15 +22,15 @@ _BREAKS: Final = 3  # in a week, of a device that is not portable
 _PORTABLE: Final = (pb.DEVICE_CLASS_LAPTOP, pb.DEVICE_CLASS_PHONE)
 
 
-def is_absent(node: Any) -> bool:
+def is_absent(node: pb.Node) -> bool:
     return node.state in (pb.NODE_STATE_UNREACHABLE, pb.NODE_STATE_LOST)
 
 
-def is_asleep(node: Any, now_ms: int) -> bool:
+def is_asleep(node: pb.Node, now_ms: int) -> bool:
     return is_absent(node) and now_ms - node.state_since_ms < SLEEP_MS_MAX and sleeps(node, now_ms)
 
 
-def sleeps(node: Any, now_ms: int) -> bool:
+def sleeps(node: pb.Node, now_ms: int) -> bool:
     """Whether the device is offline as a habit. A new laptop or phone is assumed to be."""
     if (label := node.labels.get(SLEEPS_LABEL)) in ("true", "false"):
         return bool(label == "true")

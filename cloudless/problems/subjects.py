@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.core.syntax.labels import APP
 from cloudless.problems.actions import actions_of
 from cloudless.problems.model import Facts, Problem
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 
 def completed(problems: Iterable[Problem], facts: Facts) -> list[Problem]:
@@ -18,7 +21,7 @@ def completed(problems: Iterable[Problem], facts: Facts) -> list[Problem]:
     return [_completed(each, resources.get((each.kind, each.namespace, each.name)), facts) for each in problems]
 
 
-def _resources(facts: Facts) -> dict[tuple[str, str, str], Any]:
+def _resources(facts: Facts) -> dict[tuple[str, str, str], Message]:
     lists: dict[str, Sequence[Any]] = {
         "app": facts.apps,
         "bucket": facts.buckets,

@@ -6,12 +6,15 @@ The problems, `backup status` and the last line of `compose up` all use these wo
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cloudless.api.v1 import volumesnapshot_pb2
 from cloudless.problems.model import Facts
 from cloudless.resources.snapshotschedule.model import DEFAULT, EXEMPT
 from cloudless.resources.volume.model import NO_OTHER_NODE, NO_PROTECTION, NO_STANDBY, external_location
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2, protection_pb2, volume_pb2
 
 TURN_ON: Final = "run `cloudlessctl backup defaults on`"
 _OFF_SITE: Final = "copy it off-site (`cloudlessctl backup target`)"
@@ -26,11 +29,11 @@ class Gap(NamedTuple):
     next_step: str
 
 
-def snapshot_policy(volume: Any) -> Any:
+def snapshot_policy(volume: volume_pb2.PersistentVolume) -> Any:
     return volume.status.snapshots if volume.status.HasField("snapshots") else volume.spec.snapshots
 
 
-def is_disposable(volume: Any) -> bool:
+def is_disposable(volume: volume_pb2.PersistentVolume) -> bool:
     return bool(volume.spec.protection == NO_PROTECTION or volume.metadata.labels.get(EXEMPT) == "true")
 
 
@@ -39,12 +42,12 @@ def volumes_with_snapshots(facts: Facts) -> set[tuple[str, str]]:
     return {(each.metadata.namespace, each.spec.volume) for each in ready}
 
 
-def machines_by_node(views: Iterable[Any] | None) -> dict[str, str]:
+def machines_by_node(views: Iterable[control_pb2.NodeView] | None) -> dict[str, str]:
     """A node that is not connected counts as a machine of its own."""
     return {each.node.id: each.machine_id or f"node/{each.node.id}" for each in views or ()}
 
 
-def gap_of(volume: Any, machines: Mapping[str, str]) -> Gap | None:
+def gap_of(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> Gap | None:
     """None if the volume has a copy on another machine, or is getting one. `machines` is empty if they are unknown."""
     own = machines.get(volume.status.node_id)
     keepers = [each for each in volume.status.keepers if own is None or machines.get(each.node_id) != own]
@@ -56,7 +59,7 @@ def gap_of(volume: Any, machines: Mapping[str, str]) -> Gap | None:
     return _without_copy(volume, alone=len(machines) == 1) or _on_one_machine(volume, machines)
 
 
-def _on_one_machine(volume: Any, machines: Mapping[str, str]) -> Gap | None:
+def _on_one_machine(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> Gap | None:
     status, policy = volume.status, snapshot_policy(volume)
     own = machines.get(status.node_id)
     if own is None or volume.spec.share.server or (policy.schedule and policy.destination.endpoint):
@@ -70,7 +73,7 @@ def _on_one_machine(volume: Any, machines: Mapping[str, str]) -> Gap | None:
     return None
 
 
-def _without_copy(volume: Any, *, alone: bool) -> Gap | None:
+def _without_copy(volume: volume_pb2.PersistentVolume, *, alone: bool) -> Gap | None:
     spec, status, policy = volume.spec, volume.status, snapshot_policy(volume)
     standby, namespace = status.standby, volume.metadata.namespace
     edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {namespace}`"
@@ -101,7 +104,7 @@ def _schedule(volume: str, namespace: str) -> str:
     return f"cloudlessctl backup schedule @daily --volume {volume} -n {namespace}"
 
 
-def unmanaged_step(data: Any) -> str:
+def unmanaged_step(data: protection_pb2.UnmanagedData) -> str:
     """`data` is an UnmanagedData."""
     exempt = f"if it is disposable, label workload {data.workload} {EXEMPT}=true"
     if data.kind != "host path":

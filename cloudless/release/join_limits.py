@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.nodes.node_ports import NODE_PORTS_LABEL
 from cloudless.errors import FailedPrecondition
 from cloudless.release.metadata import ARCHITECTURES
 from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2, exposure_pb2
 
 WITHOUT_PORTS: Final = f"{NODE_PORTS_LABEL}=false"
 
@@ -24,7 +27,7 @@ def check_reachable(addresses: Iterable[str]) -> None:
         )
 
 
-def limits_of(download: Any) -> list[str]:
+def limits_of(download: control_pb2.JoinDownload) -> list[str]:
     """Sentences that say where the line for a `JoinDownload` message does not work."""
     limits = []
     if _are_loopback(download.addresses):
@@ -34,7 +37,7 @@ def limits_of(download: Any) -> list[str]:
     return limits
 
 
-def ports_warning(exposures: Iterable[Any], device: str) -> str:
+def ports_warning(exposures: Iterable[exposure_pb2.Exposure], device: str) -> str:
     """Names the ports among these `Exposure` messages that a new node opens to anyone. Empty if there are none."""
     found = [each for each in exposures if each.type == "port" and each.audience_kind == "anyone"]
     if not found:

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import grpc
 import grpc.aio
@@ -33,6 +33,9 @@ from cloudless.errors import (
     Unavailable,
 )
 from cloudless.identity.channel import write_to
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 stubs: Any = rpc_pb2_grpc  # the generated stubs have no type annotations
 log = structlog.get_logger(__name__)
@@ -69,7 +72,7 @@ def after_prefix(prefix: bytes) -> bytes:
     return prefix[:-1] + bytes((prefix[-1] + 1,))
 
 
-def put(key: bytes, value: bytes, *, lease: int = 0) -> Any:
+def put(key: bytes, value: bytes, *, lease: int = 0) -> pb.RequestOp:
     """An operation of a transaction."""
     return pb.RequestOp(request_put=pb.PutRequest(key=key, value=value, lease=lease))
 
@@ -82,12 +85,12 @@ def delete(key: bytes, end: bytes = b"") -> Any:
     return pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(key=key, range_end=end))
 
 
-def if_modified_at(key: bytes, revision: int) -> Any:
+def if_modified_at(key: bytes, revision: int) -> pb.Compare:
     """A comparison that is true if the key was last written at `revision`, or, for 0, if the key does not exist."""
     return pb.Compare(result=pb.Compare.EQUAL, target=pb.Compare.MOD, key=key, mod_revision=revision)
 
 
-def if_created_at(key: bytes, revision: int) -> Any:
+def if_created_at(key: bytes, revision: int) -> pb.Compare:
     return pb.Compare(result=pb.Compare.EQUAL, target=pb.Compare.CREATE, key=key, create_revision=revision)
 
 
@@ -134,7 +137,9 @@ class EtcdClient:
         request = pb.RangeRequest(key=key, range_end=end, revision=revision, limit=limit, sort_order=order)
         return await self._call(stubs.KVStub, "Range", request)
 
-    async def txn(self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any] = ()) -> Any:
+    async def txn(
+        self, compare: Sequence[pb.Compare], success: Sequence[pb.RequestOp], failure: Sequence[Any] = ()
+    ) -> Any:
         """Raises Unavailable if the outcome is unknown. After DiskFull the transaction may also have been applied: etcd
         applies the write that exceeds its quota, but still reports "no space"."""
         return await self._call(stubs.KVStub, "Txn", pb.TxnRequest(compare=compare, success=success, failure=failure))
@@ -238,7 +243,7 @@ class EtcdClient:
         except grpc.RpcError as error:
             raise self._failed(error, endpoint) from None
 
-    async def _call(self, stub: Any, method: str, request: Any, *, again: bool = True) -> Any:
+    async def _call(self, stub: Any, method: str, request: Message, *, again: bool = True) -> Any:
         metadata = await self._metadata(CALL_S)
         endpoint = self.endpoint
         try:

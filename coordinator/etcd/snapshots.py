@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -14,6 +14,9 @@ from cloudless.coordinator.etcd.layout import PART_BYTES, Head, Keys, SnapshotPo
 from cloudless.coordinator.etcd.table_parts import TableTransfer
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import Unavailable
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.etcd.api import rpc_pb2
 
 log = structlog.get_logger(__name__)
 
@@ -91,7 +94,7 @@ async def _store_parts(
     client: EtcdClient,
     keys: Keys,
     snapshot: StoredSnapshot,
-    unchanged: Sequence[Any],
+    unchanged: Sequence[rpc_pb2.Compare],
     tables: TableTransfer | None,
     *,
     crc32: int,

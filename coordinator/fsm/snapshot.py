@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Callable, Iterator
 from itertools import islice
 from types import GenericAlias
-from typing import Any, Final, get_args
+from typing import TYPE_CHECKING, Any, Final, get_args
 
 from google.protobuf.message import DecodeError
 
@@ -27,6 +27,9 @@ from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, U
 from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.since import LAST_BY_FUNCTION, newest_declared, schema_used
 from cloudless.errors import Corrupt
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.fsm import snapshot
 
 # The newest snapshot schema that this version reads and writes. 2 added coordinators and their tokens; 3 rollouts, runs
 # and node reliability; 7 node subnets. Each table declares its own (`Table.since`). From log schema 17 on, a field's
@@ -156,7 +159,7 @@ def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int,
     )
 
 
-def _read(part: Any, builder: StateBuilder) -> None:
+def _read(part: snapshot._Part, builder: StateBuilder) -> None:
     for node in part.nodes:
         builder.add_node(node)
     for record in part.workloads:

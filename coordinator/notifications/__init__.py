@@ -7,12 +7,15 @@ channels   the channels in the state and the API, one attempt to send a message,
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem
 
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
 
-def _loops(backend: Any) -> list[Loop]:
+
+def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.network.ingress.links import console_url
     from cloudless.coordinator.notifications.alerts.controller import AlertLoop
     from cloudless.coordinator.notifications.alerts.facts import Observer

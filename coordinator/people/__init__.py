@@ -3,12 +3,15 @@ or names."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
-from cloudless.coordinator.core.subsystems import Subsystem
+from cloudless.coordinator.core.subsystems import Loop, Subsystem
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
 
 
-def _loops(backend: Any) -> list[Any]:
+def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.people.accounts.last_use import UseRecorder
 
     return [UseRecorder(backend)]

@@ -5,12 +5,15 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.call import ANONYMOUS, Principal
 from cloudless.core.model import Role
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2, policy_pb2
 
 DEFAULT_NAMESPACE: Final = "default"
 WORKER: Final = "worker"  # the caller kind of the built-in worker's replicas
@@ -66,7 +69,9 @@ def in_metadata(request: Any) -> Iterable[str]:
     return (request.metadata.namespace or DEFAULT_NAMESPACE,)
 
 
-def in_workloads(request: Any) -> Iterable[str]:
+def in_workloads(
+    request: control_pb2.ApplyWorkloadsRequest | control_pb2.PlanWorkloadsRequest | policy_pb2.TestPoliciesRequest,
+) -> Iterable[str]:
     return {workload.metadata.namespace or DEFAULT_NAMESPACE for workload in request.workloads}
 
 
@@ -82,7 +87,9 @@ def in_filter(request: Any) -> Iterable[str] | None:
     return None if request.all_namespaces else (request.namespace or DEFAULT_NAMESPACE,)
 
 
-def in_start(request: Any) -> Iterable[str]:
+def in_start(
+    request: control_pb2.CopyRequest | control_pb2.ExecRequest | control_pb2.PortForwardRequest,
+) -> Iterable[str]:
     """For a client stream whose first message has a `start` field."""
     return (request.start.namespace or DEFAULT_NAMESPACE,)
 

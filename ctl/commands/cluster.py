@@ -77,7 +77,7 @@ def _heartbeats(answer: control_pb2.GetStatusResponse) -> str:
     return text
 
 
-def _of_leader(app: App, answer: control_pb2.GetStatusResponse) -> Any:
+def _of_leader(app: App, answer: control_pb2.GetStatusResponse) -> control_pb2.GetStatusResponse:
     """Returns the leader's status, or `answer` if the leader is unreachable."""
     views = (view.coordinator for view in answer.coordinators if view.coordinator.id == answer.leader_id)
     addresses = [address for coordinator in views for address in coordinator.api_addresses]
@@ -88,7 +88,7 @@ def _of_leader(app: App, answer: control_pb2.GetStatusResponse) -> Any:
     return answer
 
 
-def _row(view: control_pb2.CoordinatorView, answer: Any) -> tuple[str, ...]:
+def _row(view: control_pb2.CoordinatorView, answer: control_pb2.GetStatusResponse) -> tuple[str, ...]:
     known = view.coordinator
     behind = str(max(0, answer.last_index - view.match_index)) if view.match_index >= 0 else "-"
     contact = "-" if view.contact_age_ms < 0 or view.asked else f"{span(view.contact_age_ms)} ago"

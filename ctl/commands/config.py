@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
@@ -18,6 +18,9 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.contexts import Context, Contexts
 
 config = group("config", "Manage contexts: fabric addresses and credentials.")
 _Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.complete_contexts)]
@@ -227,7 +230,7 @@ def import_(
         app.print(f"context {name or context.name!r} imported")
 
 
-def _added(known: Any, context: Any, *, make_current: bool, alone: bool) -> Any:
+def _added(known: Contexts, context: Context, *, make_current: bool, alone: bool) -> Contexts:
     try:
         return known.add(context, make_current=make_current)
     except AlreadyExists as error:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -20,6 +20,9 @@ from cloudless.ctl.resources import Query, TableContext
 from cloudless.ctl.resources.event.resource import EVENT
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import DeadlineExceeded, Unavailable
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 LIMIT: Final = 100
 LIMIT_WATCHED: Final = 10  # past events shown before a watch
@@ -77,7 +80,7 @@ def events(
         _list(app, answer.events, query, format, no_headers)
 
 
-def _list(app: App, events: Sequence[Any], query: Query, format: str, no_headers: bool) -> None:
+def _list(app: App, events: Sequence[types_pb2.Event], query: Query, format: str, no_headers: bool) -> None:
     if format not in ("table", "wide"):
         formats.show_data(app, format, events, single=False, data=EVENT.data, name=EVENT.full_name)
         return
@@ -88,19 +91,19 @@ def _list(app: App, events: Sequence[Any], query: Query, format: str, no_headers
     table.show(app, header, rows, show_header=not no_headers)
 
 
-def _table(app: App, events: Sequence[Any], query: Query, format: str) -> tuple[list[str], list[list[str]]]:
+def _table(app: App, events: Sequence[types_pb2.Event], query: Query, format: str) -> tuple[list[str], list[list[str]]]:
     moment = TableContext(app.clock.now_ms())
     return EVENT.table(events, moment, wide=format == "wide", with_namespace=query.all_namespaces)
 
 
-def _widths(app: App, events: Sequence[Any], query: Query, format: str) -> list[int]:
+def _widths(app: App, events: Sequence[types_pb2.Event], query: Query, format: str) -> list[int]:
     """The column widths for a watch's initial table and its later rows."""
     header, rows = _table(app, events, query, format)
     needed = table.columns(header, rows)
     return [max(width, _WIDTHS_MIN.get(name, 0)) for name, width in zip(header, needed, strict=True)]
 
 
-def _begin(app: App, events: Sequence[Any], query: Query, format: str, no_headers: bool) -> None:
+def _begin(app: App, events: Sequence[types_pb2.Event], query: Query, format: str, no_headers: bool) -> None:
     """Prints the past events that a watch starts with, in the same layout as later ones."""
     if format not in ("table", "wide"):
         for event in events:
@@ -167,7 +170,7 @@ def watch_events(
         _show(app, message.event, query, format, widths)
 
 
-def _show(app: App, event: Any, query: Query, format: str, widths: list[int]) -> None:
+def _show(app: App, event: types_pb2.Event, query: Query, format: str, widths: list[int]) -> None:
     if format in ("table", "wide"):
         app.print(table.row(_table(app, [event], query, format)[1][0], widths))
     else:

@@ -74,7 +74,7 @@ def execute(
     replica: types_pb2.Replica,
     container: str,
     program: Sequence[str],
-    extras: Any,
+    extras: session_pb2.ExecOptions,
     *,
     interactive: bool,
     tty: bool,
@@ -118,7 +118,7 @@ def execute(
             return code
 
 
-def _output(messages: Iterator[Any]) -> int:
+def _output(messages: Iterator[control_pb2.ExecResponse]) -> int:
     for message in messages:
         kind = message.WhichOneof("message")
         if kind == "stdout":
@@ -139,7 +139,7 @@ def _output(messages: Iterator[Any]) -> int:
 class _Session:
     """A bounded, ordered queue of messages to the program. If the program does not read, reading of stdin pauses."""
 
-    def __init__(self, start: Any) -> None:
+    def __init__(self, start: control_pb2.ExecStart) -> None:
         self._queue: queue.Queue[Any] = queue.Queue(_QUEUE_MAX)
         self._stopped = threading.Event()
         self._start = start
@@ -147,14 +147,14 @@ class _Session:
     def stop(self) -> None:
         self._stopped.set()
 
-    def requests(self) -> Iterator[Any]:
+    def requests(self) -> Iterator[control_pb2.ExecRequest]:
         """Consumed by gRPC on a thread of its own."""
         yield control_pb2.ExecRequest(start=self._start)
         while not self._stopped.is_set():
             with suppress(queue.Empty):
                 yield self._queue.get(timeout=0.2)
 
-    def _put(self, request: Any) -> None:
+    def _put(self, request: control_pb2.ExecRequest) -> None:
         while not self._stopped.is_set():
             with suppress(queue.Full):
                 self._queue.put(request, timeout=0.2)

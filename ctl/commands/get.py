@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -17,6 +17,11 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import Query, Resource, TableContext, kinds
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.targets import targets
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from cloudless.api.v1 import control_pb2
 
 _TABLES: Final = ("table", "wide")
 _ALL: Final = "all"
@@ -190,7 +195,7 @@ def _data(app: App, format: str, items: list[tuple[Resource, Any]], *, single: b
     )
 
 
-def _table(app: App, resource: Resource, items: list[Any], *, format: str, no_headers: bool, query: Query) -> None:
+def _table(app: App, resource: Resource, items: list[Message], *, format: str, no_headers: bool, query: Query) -> None:
     if not items:
         where = f" in namespace {query.namespace}" if query.namespace else ""
         app.note(f"no {resource.plural}{where}")
@@ -201,7 +206,7 @@ def _table(app: App, resource: Resource, items: list[Any], *, format: str, no_he
     table.show(app, header, rows, show_header=not no_headers)
 
 
-def _sorted(app: App, resource: Resource, items: list[Any], path: str) -> list[Any]:
+def _sorted(app: App, resource: Resource, items: list[Message], path: str) -> list[Message]:
     if not path:
         return items
     from cloudless.ctl.output import jsonpath
@@ -218,7 +223,9 @@ def _sorted(app: App, resource: Resource, items: list[Any], path: str) -> list[A
     return [item for _, item in sorted(zip(map(key, texts), items, strict=True), key=lambda pair: pair[0])]
 
 
-def _watch(app: App, resource: Resource, query: Query, items: list[Any], revision: int, format: str) -> None:
+def _watch(
+    app: App, resource: Resource, query: Query, items: list[control_pb2.NodeView], revision: int, format: str
+) -> None:
     """A line or document for each change, until interrupted."""
     app.flush_lines()
     if resource.kind is kinds.EVENT:
@@ -227,7 +234,7 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
         watch_events(app, query, revision, shown=items, format=format)
         return
 
-    def table_of(found: list[Any]) -> tuple[list[str], list[list[str]]]:
+    def table_of(found: list[control_pb2.NodeView]) -> tuple[list[str], list[list[str]]]:
         # A replica that just changed has just been reported, so its node is reachable.
         moment = TableContext(app.clock.now_ms())
         return resource.table(found, moment, wide=format == "wide", with_namespace=query.all_namespaces)

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import label_changes
 from cloudless.errors import NotFound
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import configmap_pb2, secret_pb2
+    from cloudless.ctl.resources.stub import Stub
 
-def stored(app: App, stub: Any, name: str) -> Any:
+
+def stored(app: App, stub: Stub, name: str) -> Any:
     """Returns the resource, or None."""
     try:
         return stub.get(app, app.namespace, name)
@@ -18,7 +22,7 @@ def stored(app: App, stub: Any, name: str) -> Any:
         return None
 
 
-def labels_after(before: Any, flags: Iterable[str]) -> dict[str, str]:
+def labels_after(before: configmap_pb2.ConfigMap | secret_pb2.Secret | None, flags: Iterable[str]) -> dict[str, str]:
     changed, removed = label_changes(flags)
     labels = {**(before.metadata.labels if before else {}), **changed}
     return {key: value for key, value in labels.items() if key not in removed}

@@ -53,7 +53,7 @@ def lineage(
         app.note("the lineage is too large to show in full; use --depth")
 
 
-def _list(app: App, request: Any, format: str) -> None:
+def _list(app: App, request: pb.ListDatasetsRequest, format: str) -> None:
     datasets: list[Any] = []
     while True:
         response = rpc.ListDatasets(app.client, request)
@@ -69,7 +69,7 @@ def _list(app: App, request: Any, format: str) -> None:
     formats.print_list(app, format, map(formats.plain, datasets), header, rows, empty=empty)
 
 
-def _status(dataset: Any | None, now_ms: int) -> tuple[str, str]:
+def _status(dataset: pb.Dataset | None, now_ms: int) -> tuple[str, str]:
     """The age of the last write, and a status."""
     if dataset is None:
         return "-", "-"
@@ -107,7 +107,11 @@ def _write(label: str, write: pb.DatasetWrite, namespace: str, now_ms: int) -> I
 
 
 def _edges(
-    verb: str, edges: Sequence[tuple[int, str, Any, str]], known: Mapping[str, Any], namespace: str, now_ms: int
+    verb: str,
+    edges: Sequence[tuple[int, str, pb.DatasetStep, str]],
+    known: Mapping[str, pb.Dataset],
+    namespace: str,
+    now_ms: int,
 ) -> list[str]:
     rows = [
         [
@@ -119,5 +123,5 @@ def _edges(
     return table.layout(("DEPTH", "DATASET", "WRITTEN", "STATUS", "STEP", verb), rows) if rows else []
 
 
-def _step(step: Any, namespace: str) -> str:
+def _step(step: pb.DatasetStep, namespace: str) -> str:
     return ("" if step.namespace == namespace else f"{step.namespace}/") + f"{step.workflow}/{step.step}"

@@ -173,7 +173,12 @@ def _split(values: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(part.strip() for value in values for part in value.split(",") if part.strip()))
 
 
-def _print(app: App, answer: Any, format: str, findings: Sequence[Finding] = ()) -> None:
+def _print(
+    app: App,
+    answer: control_pb2.PlanWorkloadsResponse | control_pb2.SimulateResponse,
+    format: str,
+    findings: Sequence[Finding] = (),
+) -> None:
     if format != "table":
         formats.print_data(
             app, format, formats.plain(answer) | ({"findings": list(map(asdict, findings))} if findings else {})
@@ -186,7 +191,7 @@ def _print(app: App, answer: Any, format: str, findings: Sequence[Finding] = ())
         _data_table(app, answer.data)
 
 
-def _data_table(app: App, data: Sequence[Any]) -> None:
+def _data_table(app: App, data: Sequence[control_pb2.DataAtStake]) -> None:
     rows = [
         [each.name or "not reported", each.kind, each.effect, each.node_id,
          f"{rough_bytes(each.used_bytes)} of {rough_bytes(each.size_bytes)}" if each.size_bytes
@@ -206,7 +211,9 @@ def _data_table(app: App, data: Sequence[Any]) -> None:
         app.note("warning: some of them may hold an application's data, so `apply` and `drain` need --erase-data")
 
 
-def _tables(app: App, changes: Sequence[Any], workloads: Sequence[Any]) -> None:
+def _tables(
+    app: App, changes: Sequence[control_pb2.PlannedChange], workloads: Sequence[control_pb2.WorkloadOutlook]
+) -> None:
     if changes:
         rows = [
             [f"{c.workload}/{c.replica_id}" if c.replica_id else c.workload, _VERBS.get(c.change, c.change),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -21,6 +21,9 @@ from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.resource import WORKLOAD, source
 from cloudless.errors import FailedPrecondition, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2, types_pb2
 
 rollout = group("rollout", "Show, pause, promote, undo or restart rollouts.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("workload"))]
@@ -81,7 +84,7 @@ def status(
     return code
 
 
-def _progress(workload: Any) -> str:
+def _progress(workload: types_pb2.Workload) -> str:
     state = workload.status
     if verdicts.has_runs(workload):
         return f"{verdicts.status(workload).lower()}: {state.message or 'no run yet'}"
@@ -135,7 +138,7 @@ def history(
         _print_history(app, revisions, WORKLOAD.get(app, name), no_headers)
 
 
-def _document(name: str, namespace: str, revision: Any) -> dict[str, Any]:
+def _document(name: str, namespace: str, revision: types_pb2.WorkloadRevision) -> dict[str, Any]:
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import Metadata, WorkloadSpec
     from cloudless.manifest.encode import manifest
@@ -143,7 +146,7 @@ def _document(name: str, namespace: str, revision: Any) -> dict[str, Any]:
     return manifest(Metadata(name, namespace), from_proto(revision.spec, WorkloadSpec))
 
 
-def _print_history(app: App, revisions: list[Any], workload: Any, no_headers: bool) -> None:
+def _print_history(app: App, revisions: list[types_pb2.WorkloadRevision], workload: Any, no_headers: bool) -> None:
     now_ms = app.clock.now_ms()
     rows = []
     for kept in revisions:
@@ -161,7 +164,7 @@ def _print_history(app: App, revisions: list[Any], workload: Any, no_headers: bo
     table.show(app, ["GENERATION", "AGE", "RUNS", "CAUSE", ""], rows, show_header=not no_headers)
 
 
-def _with_digest(container: Any, digests: Any) -> str:
+def _with_digest(container: spec_pb2.Container, digests: Any) -> str:
     digest = digests.get(container.image, "")
     return f"{source(container)}@{digest[:_DIGEST_SHOWN]}" if digest else source(container)
 
@@ -174,7 +177,7 @@ def _control(
     *,
     erase_data: bool = False,
     allow_wider: bool = False,
-) -> list[Any]:
+) -> list[types_pb2.Workload]:
     changed = []
     for namespace, name in _keys(app, names):
         request = control_pb2.ControlRolloutRequest(

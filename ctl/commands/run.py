@@ -17,7 +17,7 @@ from cloudless.errors import CloudlessError, NotFound
 from cloudless.resources import WORKLOAD
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import workflow_pb2
+    from cloudless.api.v1 import run_pb2, workflow_pb2
 
 
 def _complete(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -82,7 +82,7 @@ def run(
     waiting.report(app, response.run, what, format, wait=wait, timeout_ms=timeout_ms)
 
 
-def _set_date(app: App, request: Any, date: str, *, has_input: bool) -> None:
+def _set_date(app: App, request: run_pb2.StartWorkflowRunRequest, date: str, *, has_input: bool) -> None:
     """Gives the run the time, and by default the input, that the schedule would give it."""
     from cloudless.ctl.resources.run import calls
     from cloudless.workflow.engine.schedules import timetable

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -20,6 +20,9 @@ from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import pair
 from cloudless.problems.rules.backups import metadata_survives, remote_backup
 from cloudless.wording import counted
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
 
 storage = group("storage", "Show the object store's health, and start its maintenance.")
 
@@ -93,7 +96,7 @@ def _collection(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> str
     return pair("Collection", f"{last}; " + (f"next in {span(due_ms - now_ms)}" if due_ms else "no garbage is known"))
 
 
-def _metadata(statuses: list[Any], survives: int) -> Iterator[str]:
+def _metadata(statuses: list[control_pb2.GetStatusResponse], survives: int) -> Iterator[str]:
     if survives:
         yield pair("Metadata", f"on {survives + 1} machines with a coordinator, which limits SURVIVES")
     elif backup := remote_backup(statuses):
@@ -206,7 +209,7 @@ def _repositories(count: int) -> str:
     return counted(count, "external repository", "external repositories")
 
 
-def _sealed(answer: Any) -> str:
+def _sealed(answer: repair_pb2.GetStorageStatusResponse | repair_pb2.ResumeCollectionResponse) -> str:
     return (
         f"since a restore, nothing is deleted from {_repositories(answer.sealed_repositories)}; to give up the "
         "snapshots that the backup does not know, run `cloudlessctl storage resume --delete-newer-snapshots`"

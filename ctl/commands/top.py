@@ -25,7 +25,7 @@ from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import session_pb2
+    from cloudless.api.v1 import session_pb2, types_pb2
 
 
 class _Top(Group):
@@ -231,7 +231,7 @@ def _node(view: control_pb2.NodeView) -> dict[str, Any]:
 
 
 def _rows(
-    used: Sequence[session_pb2.ContainerUsage], found: dict[str, Any], *, by_container: bool
+    used: Sequence[session_pb2.ContainerUsage], found: dict[str, types_pb2.Replica], *, by_container: bool
 ) -> list[dict[str, Any]]:
     """A row for each replica, or for each container. Replicas that appeared after the listing are skipped."""
     rows: defaultdict[tuple[str, ...], dict[str, Any]] = defaultdict(dict)

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table, times
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import usage_pb2
 
 _BLOCKS: Final = "▁▂▃▄▅▆▇█"
 _ASCII: Final = "_.-=+*%#"
@@ -20,7 +23,7 @@ class Metric(NamedTuple):
     write: Callable[[float], str]
 
 
-def mean(series: Any, field: str) -> float | None:
+def mean(series: usage_pb2.UsageSeries, field: str) -> float | None:
     """Over the minutes in which it was measured."""
     points = [point for point in series.points if _value(point, field) is not None]
     minutes = sum(point.minutes for point in points)
@@ -28,7 +31,12 @@ def mean(series: Any, field: str) -> float | None:
 
 
 def show_columns(
-    app: App, history: Any, rows: Sequence[tuple[str, Any]], metrics: Sequence[Metric], *, show_header: bool
+    app: App,
+    history: usage_pb2.UsageHistory,
+    rows: Sequence[tuple[str, usage_pb2.UsageSeries]],
+    metrics: Sequence[Metric],
+    *,
+    show_header: bool,
 ) -> None:
     """A row for each named series, with the metrics side by side."""
     header = ["NAME", *(cell for metric in metrics for cell in (metric.title.upper(), "MEAN", "PEAK"))]
@@ -37,7 +45,12 @@ def show_columns(
 
 
 def show_rows(
-    app: App, history: Any, rows: Sequence[tuple[str, Any]], metrics: Sequence[Metric], *, show_header: bool
+    app: App,
+    history: usage_pb2.UsageHistory,
+    rows: Sequence[tuple[str, usage_pb2.UsageSeries]],
+    metrics: Sequence[Metric],
+    *,
+    show_header: bool,
 ) -> None:
     """A row for each metric that a named series has."""
     cells = [
@@ -49,12 +62,12 @@ def show_rows(
     table.show(app, ["NAME", "METRIC", "HISTORY", "MEAN", "PEAK"], cells, show_header=show_header)
 
 
-def legend(history: Any) -> str:
+def legend(history: usage_pb2.UsageHistory) -> str:
     period = f"{times.instant(history.start_ms)} to {times.instant(history.end_ms)}"
     return f"{period}; each bar is the peak of {times.span(history.step_ms)}, and a blank was not measured"
 
 
-def _cells(history: Any, series: Any, metric: Metric) -> list[str]:
+def _cells(history: usage_pb2.UsageHistory, series: usage_pb2.UsageSeries, metric: Metric) -> list[str]:
     """The sparkline, from zero to the series' own peak; the mean; the peak."""
     peaks = {point.time_ms: value for point in series.points if (value := _value(point, metric.peak_field)) is not None}
     average = mean(series, metric.mean_field)
@@ -69,6 +82,6 @@ def _cells(history: Any, series: Any, metric: Metric) -> list[str]:
     return [line, metric.write(average), metric.write(highest)]
 
 
-def _value(point: Any, field: str) -> float | None:
+def _value(point: usage_pb2.UsagePoint, field: str) -> float | None:
     absent = point.DESCRIPTOR.fields_by_name[field].has_presence and not point.HasField(field)
     return None if absent else getattr(point, field)

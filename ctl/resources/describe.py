@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax import quantity
 from cloudless.ctl.output import table
 from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2
 
 _LABEL_WIDTH: Final = 16
 _COMMAND_WIDTH: Final = 100
@@ -33,7 +36,7 @@ def rows(header: Sequence[str], cells: Sequence[Sequence[object]]) -> list[str]:
     return table.layout(header, [[table.safe(cell) or "-" for cell in row] for row in cells]) if cells else []
 
 
-def amounts(message: Any) -> str:
+def amounts(message: spec_pb2.ResourceAmounts) -> str:
     """`cpu 250m, memory 128Mi`, omitting zeros."""
     parts = []
     for key, write in (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -14,6 +14,9 @@ from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.stub import Watch as Watch
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources import Kind
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 
 @dataclass(frozen=True)
@@ -96,7 +99,7 @@ def default_namespace(app: App, kind: Kind) -> str:
     return app.explicit_namespace if kind.namespace_optional else app.namespace
 
 
-def by_prefix(items: Sequence[Any], key: Callable[[Any], str], text: str, kind: str) -> Any:
+def by_prefix(items: Sequence[Message], key: Callable[[Any], str], text: str, kind: str) -> Any:
     """The item with this name, or the only one with this prefix. Raises NotFound, InvalidArgument."""
     exact = [item for item in items if key(item) == text]
     found = exact or [item for item in items if text and key(item).startswith(text)]

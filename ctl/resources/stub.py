@@ -18,6 +18,7 @@ from cloudless.ctl.app import App
 from cloudless.resources import Kind
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2
     from cloudless.resources.document import Document
 
 
@@ -90,7 +91,7 @@ class Stub:
             request.expected_revision = expected_revision
         return method(app.client, request)
 
-    def put_metadata(self, app: App, item: Any, metadata: Any) -> None:
+    def put_metadata(self, app: App, item: Any, metadata: spec_pb2.Metadata) -> None:
         """Replaces a record's metadata. Raises Conflict if the record has changed since it was read."""
         method = self._method(self.put_verb)
         request = method.request(metadata=metadata, spec=item.spec, expected_revision=item.revision)

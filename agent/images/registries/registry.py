@@ -8,7 +8,7 @@ import random
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import structlog
 from prometheus_client import Counter
@@ -42,6 +42,9 @@ from cloudless.config import RegistriesConfig
 from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
 from cloudless.core.rules.image import BUILT_REGISTRY, is_digest
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
+
+if TYPE_CHECKING:
+    from httpx._models import Response
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T")
@@ -336,7 +339,7 @@ class Registry:
     @contextlib.asynccontextmanager
     async def _get(
         self, host: Host, reference: Reference, what: str, *, method: str = "GET", accept: str = "", start: int = 0
-    ) -> AsyncIterator[Any]:
+    ) -> AsyncIterator[Response]:
         """A response with status 200 (or 206 for a range), authenticated if required. Any other status is raised."""
         if reference.registry == BUILT_REGISTRY:
             remedy = "start a node that has it, or run `cloudlessctl apply` again to send it"

@@ -34,7 +34,9 @@ class Sessions:
         self._asking: dict[Visit, asyncio.Task[pb.CheckSiteSessionResponse | CloudlessError]] = {}
         self._anonymous = 0
 
-    async def call_anonymously(self, method: str, request: Any) -> Any:
+    async def call_anonymously(
+        self, method: str, request: pb.CheckSiteSessionRequest | pb.FinishSiteLoginRequest | pb.StartSiteLoginRequest
+    ) -> Any:
         """For a client without a known session. A flood of these leaves known sessions and the node's own calls
         alone. Raises the coordinator's error, or ResourceExhausted."""
         if self._anonymous >= ANONYMOUS_CALLS_MAX:

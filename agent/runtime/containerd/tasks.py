@@ -15,7 +15,7 @@ import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import structlog
 from google.protobuf import any_pb2
@@ -47,6 +47,9 @@ from cloudless.errors import (
     Unavailable,
 )
 from cloudless.observe import tracing
+
+if TYPE_CHECKING:
+    from cloudless.agent.runtime.containerd.api import types_pb2
 
 log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.agent.runtime")
@@ -233,7 +236,7 @@ class Tasks:
             if earlier is not None and earlier.snapshot_key not in ("", plan.snapshot_key):
                 await self.remove_snapshot(earlier.snapshotter, earlier.snapshot_key)
 
-    async def _prepare(self, plan: Plan) -> Sequence[Any]:
+    async def _prepare(self, plan: Plan) -> Sequence[types_pb2.Mount]:
         request = snapshots_pb2.PrepareSnapshotRequest(
             snapshotter=self._snapshotter, key=plan.snapshot_key, parent=plan.chain_id
         )
@@ -314,7 +317,7 @@ class Tasks:
         return task is None or task.status == process_pb2.STOPPED
 
 
-def _limited(mounts: Sequence[Any], directory: Path) -> Sequence[Any]:
+def _limited(mounts: Sequence[types_pb2.Mount], directory: Path) -> Sequence[types_pb2.Mount]:
     """The mounts with their upper directory in `directory`. Raises FailedPrecondition if they are not an overlay."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
         raise FailedPrecondition("limits.storage requires the overlayfs snapshotter", reason="FeatureMissing")
@@ -330,7 +333,7 @@ def _limited(mounts: Sequence[Any], directory: Path) -> Sequence[Any]:
     return with_overlay_options(mounts[0], upperdir=str(directory / "upper"), workdir=str(directory / "work"))
 
 
-def _labelled(mounts: Sequence[Any], label: str) -> Sequence[Any]:
+def _labelled(mounts: Sequence[types_pb2.Mount], label: str) -> Sequence[types_pb2.Mount]:
     """The mounts with this SELinux label on all files (mount(8), `context`). It is quoted, because a label contains
     commas. A bind mount keeps the labels of its source."""
     if not label or len(mounts) != 1 or mounts[0].type != "overlay":

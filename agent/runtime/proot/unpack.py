@@ -128,7 +128,7 @@ class _Hashed:
 
 class _Header(tarfile.TarInfo):
     @classmethod
-    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Any:
+    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> _Header:
         header = super().frombuf(buf, encoding, errors)
         if header.size < 0 or (header.type in _EXTENDED and header.size > _HEADER_BYTES_MAX):
             raise ValueError(f"a header has a bad size; the limit is {_HEADER_BYTES_MAX >> 20} MiB")

@@ -13,7 +13,11 @@ import os
 import signal
 import sys
 import threading
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from wasmtime._engine import Engine
+    from wasmtime._module import Module
 
 TRAPPED: Final = 134  # the exit status of a program that aborts
 STOPPED: Final = 143
@@ -61,7 +65,7 @@ def check(path: str) -> int:
     return NOT_A_MODULE if _compiled(wasmtime.Engine(), path) is None else 0
 
 
-def _compiled(engine: Any, path: str) -> Any:
+def _compiled(engine: Engine, path: str) -> Module | None:
     """The compiled module, or `PROBE` without a path. If it cannot be run, prints the reason and returns None."""
     import wasmtime
 

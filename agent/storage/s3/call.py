@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.writer import BlobWriter
@@ -20,6 +20,9 @@ from cloudless.agent.storage.s3.request import Request, number
 from cloudless.agent.storage.s3.slots import Slots
 from cloudless.agent.storage.s3.via import Via
 from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 T = TypeVar("T")
 
@@ -68,7 +71,7 @@ class Call:
     async def objects(self, method: str, request: Any) -> Any:
         return await self.backend.coordinators.call(f"ObjectService/{method}", request)
 
-    async def buckets(self, method: str, request: Any) -> Any:
+    async def buckets(self, method: str, request: Message) -> Any:
         return await self.backend.coordinators.call(f"S3GatewayService/{method}", request)
 
     async def hold(self, slots: Slots) -> None:

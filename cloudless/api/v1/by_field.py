@@ -19,12 +19,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from cloudless.api.v1.shapes import SHARED, Field, enum_tables, fields
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2
 
 _Write = Callable[[Any, Any], None]  # (domain object, empty message)
 _Read = Callable[[Any], Any]  # (message) -> domain object
@@ -150,7 +153,7 @@ def _shared_writer(write: _Write) -> _Write:
     """Wraps `write` with a cache of the serialised bytes of recent objects."""
     known: dict[int, tuple[Any, bytes]] = {}  # by id(), which stays unique while the cache holds the object
 
-    def write_shared(value: Any, message: Any) -> None:
+    def write_shared(value: Any, message: spec_pb2.WorkloadSpec) -> None:
         found = known.get(id(value))
         if found is not None and found[0] is value:
             message.MergeFromString(found[1])
@@ -169,7 +172,7 @@ def _shared(read: _Read) -> _Read:
     """Wraps `read` with a cache, so that recently read equal bytes give the same object."""
     known: dict[bytes, Any] = {}
 
-    def read_shared(message: Any) -> Any:
+    def read_shared(message: spec_pb2.WorkloadSpec) -> Any:
         data = message.SerializeToString()
         found = known.get(data)
         if found is None:

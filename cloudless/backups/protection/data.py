@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cloudless.api.v1 import backup_status_pb2 as pb
 from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
@@ -18,6 +18,9 @@ from cloudless.resources.bucket.snapshots import SCHEDULE
 from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT, EXEMPT, is_hourly
 from cloudless.resources.volumesnapshot.model import is_lost
 from cloudless.wording import counted, listed, span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import bucket_pb2, control_pb2, protection_pb2, volume_task_pb2
 
 CONTROL_PLANE: Final = "control plane"
 _PLACES: Final = {"bucket": "external bucket", "download": "another machine"}
@@ -39,7 +42,7 @@ class Data:
         raise NotImplementedError
 
 
-def _newest(copies: Iterable[Any], cause: str) -> Loss:
+def _newest(copies: Iterable[pb.DataCopy], cause: str) -> Loss:
     copy = max(copies, key=lambda each: each.current_at_ms, default=None)
     return Loss(copy, "" if copy else cause)
 
@@ -47,7 +50,7 @@ def _newest(copies: Iterable[Any], cause: str) -> Loss:
 class ControlPlane(Data):
     """The coordinators' state: resources, secrets, runs, and the metadata and keys of all objects."""
 
-    def __init__(self, statuses: Sequence[Any]) -> None:
+    def __init__(self, statuses: Sequence[control_pb2.GetStatusResponse]) -> None:
         self._coordinators = {each.coordinator_id for each in statuses}
         self._in_etcd = any(each.store_engine == "etcd" for each in statuses)
         self._copies = [_backup(status, copy, statuses) for status in statuses for copy in status.backup_copies]
@@ -68,7 +71,11 @@ class ControlPlane(Data):
         return _newest(left, "its CA and keys" if self._in_etcd else "every resource, secret and run")
 
 
-def _backup(status: Any, copy: Any, statuses: Sequence[Any]) -> tuple[Any, Machines]:
+def _backup(
+    status: control_pb2.GetStatusResponse,
+    copy: control_pb2.BackupCopy,
+    statuses: Sequence[control_pb2.GetStatusResponse],
+) -> tuple[pb.DataCopy, Machines]:
     """The copy, and the machines whose loss makes it useless."""
     needs, place = Machines(), _PLACES.get(copy.place, copy.place)
     if copy.place == "node":  # its id is empty for a user who may not list nodes
@@ -82,7 +89,7 @@ def _backup(status: Any, copy: Any, statuses: Sequence[Any]) -> tuple[Any, Machi
     return pb.DataCopy(kind=kind, place=place, current_at_ms=copy.current_at_ms, external=needs == Machines()), needs
 
 
-def _control_plane_step(statuses: Sequence[Any]) -> str:
+def _control_plane_step(statuses: Sequence[control_pb2.GetStatusResponse]) -> str:
     for each in statuses:
         if each.recovery_key_file:
             return f"store the recovery key elsewhere, then delete {each.recovery_key_file} on {each.coordinator_id}"
@@ -118,7 +125,13 @@ class ObjectStore:
 
 class Volume(Data):
     def __init__(
-        self, volume: Any, snapshots: Sequence[Any], store: ObjectStore, facts: Facts, *, machines: Mapping[str, str]
+        self,
+        volume: volume_pb2.PersistentVolume,
+        snapshots: Sequence[volumesnapshot_pb2.VolumeSnapshot],
+        store: ObjectStore,
+        facts: Facts,
+        *,
+        machines: Mapping[str, str],
     ) -> None:
         """`snapshots`: those of any volume with its name. `machines`: by node."""
         status, self._store = volume.status, store
@@ -194,18 +207,18 @@ class Volume(Data):
             left.append(self._standby)
         return _newest(left, "all of its files")
 
-    def _copies_of(self, snapshot: Any) -> list[Any]:
+    def _copies_of(self, snapshot: volumesnapshot_pb2.VolumeSnapshot) -> list[pb.DataCopy]:
         """A local snapshot is a copy on each node that has it whole."""
         status = snapshot.status
         return [self._on_node("snapshot", each, status.started_at_ms) for each in status.held_by] or [
             _snapshot(snapshot)
         ]
 
-    def _on_node(self, kind: str, node_id: str, current_at_ms: int) -> Any:
+    def _on_node(self, kind: str, node_id: str, current_at_ms: int) -> pb.DataCopy:
         since_ms = self._away.get(node_id, 0)
         return pb.DataCopy(kind=kind, place=node_id, current_at_ms=current_at_ms, unreachable_since_ms=since_ms)
 
-    def _outlives(self, snapshot: Any, lost: Machines) -> bool:
+    def _outlives(self, snapshot: volumesnapshot_pb2.VolumeSnapshot, lost: Machines) -> bool:
         """One in the object store needs its chunks, and a control plane that is recent enough to know them."""
         status, records = snapshot.status, self._store.control_plane.loss(lost)
         if status.location != _IN_FABRIC:
@@ -216,18 +229,20 @@ class Volume(Data):
         return bool(status.held_by) or not self._store.loses_chunks(snapshot.metadata.namespace, bucket, lost)
 
 
-def _failed_check(check: Any, now_ms: int) -> str:
+def _failed_check(check: volume_task_pb2.SnapshotCheck, now_ms: int) -> str:
     passed = f" (a test restore last passed {span(now_ms - check.restored.at_ms)} ago)" * bool(check.restored.at_ms)
     return str(check.failure and check.failure + passed)
 
 
-def _unusable(snapshots: Sequence[Any]) -> Iterable[str]:
+def _unusable(snapshots: Sequence[volumesnapshot_pb2.VolumeSnapshot]) -> Iterable[str]:
     stranded = [each for each in snapshots if each.status.root and each.status.reason == PASSWORD_CHANGED]
     for found in filter(None, (stranded, list(filter(is_lost, snapshots)))):
         yield f"snapshot {listed([each.metadata.name for each in found], 3)}: {found[-1].status.message}"
 
 
-def _usable(volume: Any, snapshots: Sequence[Any]) -> Iterable[Any]:
+def _usable(
+    volume: volume_pb2.PersistentVolume, snapshots: Sequence[volumesnapshot_pb2.VolumeSnapshot]
+) -> Iterable[volumesnapshot_pb2.VolumeSnapshot]:
     """Those that its contents descend from. A ready snapshot has a message only if it may be damaged."""
     history = volume.status.history or volume.status.uid
     for each in snapshots:
@@ -238,7 +253,7 @@ def _usable(volume: Any, snapshots: Sequence[Any]) -> Iterable[Any]:
             yield each
 
 
-def _snapshot(snapshot: Any) -> Any:
+def _snapshot(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> pb.DataCopy:
     status = snapshot.status
     external = status.location != _IN_FABRIC
     place = status.location.rpartition("/")[0] if external else "object store"
@@ -251,7 +266,7 @@ def _snapshot(snapshot: Any) -> Any:
 class Unmanaged(Data):
     """A host path, or a directory of a container."""
 
-    def __init__(self, data: Any) -> None:
+    def __init__(self, data: protection_pb2.UnmanagedData) -> None:
         self._node = data.node_id
         self.message = pb.ProtectedData(
             kind=data.kind,
@@ -266,7 +281,7 @@ class Unmanaged(Data):
 
 
 class Bucket(Data):
-    def __init__(self, bucket: Any, store: ObjectStore, *, awaits_take_over: bool) -> None:
+    def __init__(self, bucket: bucket_pb2.Bucket, store: ObjectStore, *, awaits_take_over: bool) -> None:
         self._store, taken, policy = store, bucket.snapshots, bucket.spec.snapshots
         self._is_empty = not (bucket.status.objects or bucket.status.versions)
         namespace, name = bucket.metadata.namespace, bucket.metadata.name

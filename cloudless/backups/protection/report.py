@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import backup_status_pb2 as pb
 from cloudless.api.v1 import volume_pb2
@@ -23,6 +23,9 @@ from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.problems.model import Facts
 from cloudless.problems.unprotected import machines_by_node
 from cloudless.wording import span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import bucket_pb2
 
 UNPROTECTED, IN_FABRIC, EXTERNAL = _LEVELS = ("Unprotected", "InFabric", "External")
 DATA_MAX: Final = 2000
@@ -69,7 +72,7 @@ def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespac
     return response
 
 
-def _needs_copies(bucket: Any) -> bool:
+def _needs_copies(bucket: bucket_pb2.Bucket) -> bool:
     """The log archive counts only if an administrator has asked for its snapshots."""
     return (bucket.metadata.namespace, bucket.metadata.name) != LOG_ARCHIVE or bool(bucket.spec.HasField("snapshots"))
 
@@ -108,10 +111,10 @@ def _cost(name: str, losses: list[tuple[Data, Loss]], now_ms: int) -> Any:
     return pb.MachineLoss(name=name, losses=found[:LOSSES_MAX], omitted_losses=len(found[LOSSES_MAX:]))
 
 
-def _since(copy: Any, now_ms: int) -> str:
+def _since(copy: pb.DataCopy, now_ms: int) -> str:
     away = f", unreachable for {span(max(1000, now_ms - copy.unreachable_since_ms))}" * bool(copy.unreachable_since_ms)
     return f"the writes of the last {span(max(1000, now_ms - copy.current_at_ms))} ({copy.kind}: {copy.place}{away})"
 
 
-def _rank(data: Any) -> tuple[bool, int, str, str, str]:
+def _rank(data: pb.ProtectedData) -> tuple[bool, int, str, str, str]:
     return data.kind != CONTROL_PLANE, _LEVELS.index(data.protection), data.namespace, data.kind, data.name

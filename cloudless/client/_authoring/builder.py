@@ -91,7 +91,7 @@ class _Steps:
         """Runs another workflow, and waits for its output."""
         return self._add(name, "call", {"workflow": workflow}, fields)
 
-    def set(self, name: str, variables: Mapping[str, Any], **fields: Any) -> StepBuilder:
+    def set(self, name: str, variables: Mapping[str, Expression], **fields: Any) -> StepBuilder:
         """Sets variables."""
         return self._add(name, "set", variables, fields)
 

@@ -19,6 +19,8 @@ from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.identity.channel import open_channel, write_to
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from cloudless.identity.credentials import Credentials
 
 T = TypeVar("T")
@@ -93,7 +95,7 @@ class AsyncTransport(Router):
         if self._outdated or self._following.locked():
             await asyncio.to_thread(self._follow_rotation)
 
-    async def _ask(self, service: str, method: str, request: Any, retries: Retries, at_most_once: bool) -> Any:
+    async def _ask(self, service: str, method: str, request: Message, retries: Retries, at_most_once: bool) -> Any:
         """Every coordinator once, until one answers. The other calls are cancelled."""
         candidates = self._candidates()
         if at_most_once:  # without hedging, a silent coordinator would use up the deadline

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.aio.backoff import exponential_delay
 from cloudless.errors import CloudlessError, Compacted, DeadlineExceeded, FailedPrecondition, Unavailable, WatchLagged
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 PAGE_SIZE: Final = 1000
 RECONNECT_MS_FIRST: Final = 200
@@ -22,7 +25,7 @@ def list_options(request: Any) -> Any:
 class Pages:
     """Collects the responses' `field`, and advances `request` from page to page."""
 
-    def __init__(self, request: Any, field: str) -> None:
+    def __init__(self, request: Message, field: str) -> None:
         self.items: list[Any] = []
         self.revision = 0  # of the first page, to watch from; 0: the list has none
         self.complete = False

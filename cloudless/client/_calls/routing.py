@@ -39,6 +39,8 @@ from cloudless.identity.channel import (
 from cloudless.request_size import check_request_size
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from cloudless.changes.finding import Finding
     from cloudless.identity.credentials import Credentials
 
@@ -198,7 +200,7 @@ class Router:
         """The address of the coordinator that answered last."""
         return self._first
 
-    def _retries(self, method: str, request: Any, *, write: bool, timeout_ms: int | None) -> Retries:
+    def _retries(self, method: str, request: Message, *, write: bool, timeout_ms: int | None) -> Retries:
         check_request_size(request)
         return Retries(
             method,

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api import rpc as _generated
 from cloudless.api.methods import Rpc as Rpc
 from cloudless.client._calls.steps import Call, Emit, Open, Receive, Steps, milliseconds
 from cloudless.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 
 @cache
@@ -34,7 +37,7 @@ def streamed(request: Any, response: type, timeout_s: float | None) -> Steps[Non
         yield Emit(message)
 
 
-def _rpc_of(request: Any, response: type, *, streams: bool) -> Rpc[Any, Any]:
+def _rpc_of(request: Message, response: type, *, streams: bool) -> Rpc[Any, Any]:
     name = type(request).__name__
     rpc = rpcs().get(name.removesuffix("Request"))
     if rpc is None or getattr(request, "DESCRIPTOR", None) is not rpc.descriptor.input_type:

@@ -7,13 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from cloudless.aio.clock import SystemClock
 from cloudless.api.call import Call as Call
 from cloudless.client._calls.resuming import Cursor, Pages
 from cloudless.client._calls.retries import deadline
 from cloudless.errors import CloudlessError, InvalidArgument
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 T = TypeVar("T")
 
@@ -65,7 +68,7 @@ def time_limit(timeout_s: float | None) -> Callable[[], int] | None:
     return None if timeout_s is None else deadline(SystemClock(), milliseconds(timeout_s))
 
 
-def all_pages(service: str, method: str, request: Any, field: str) -> Steps[list[Any]]:
+def all_pages(service: str, method: str, request: Message, field: str) -> Steps[list[Any]]:
     pages = Pages(request, field)
     while not pages.complete:
         pages.add((yield Call(service, method, request)))

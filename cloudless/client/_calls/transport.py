@@ -18,6 +18,8 @@ from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.identity.channel import open_sync_channel
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from cloudless.api.call import Call
     from cloudless.identity.credentials import Credentials
 
@@ -87,7 +89,7 @@ class Transport(Router):
         if self._outdated or self._following.locked():
             self._follow_rotation()
 
-    def _ask(self, service: str, method: str, request: Any, retries: Retries, at_most_once: bool) -> Any:
+    def _ask(self, service: str, method: str, request: Message, retries: Retries, at_most_once: bool) -> Any:
         """Every coordinator once, until one answers."""
         attempts = retries.attempts
         suffix = f" request_id={attempts.request_id}" if attempts.request_id else ""
@@ -207,7 +209,7 @@ class Transport(Router):
 
         return messages(begin()), cancel
 
-    def pages(self, service: str, method: str, request: Any, field: str) -> tuple[list[Any], int]:
+    def pages(self, service: str, method: str, request: Message, field: str) -> tuple[list[Any], int]:
         """Every item of a list, over all its pages, and the revision to watch from (0 where the list has none)."""
         pages = Pages(request, field)
         while not pages.complete:

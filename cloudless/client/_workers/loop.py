@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import task_pb2
 from cloudless.client._calls.resuming import reconnect_delay_ms
@@ -14,6 +14,9 @@ from cloudless.client._run_records import from_json
 from cloudless.client._workers import handlers as _handlers
 from cloudless.client._workers.handlers import Handler, Report, Task, log
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, InvalidArgument, NotFound
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 POLL_LIMIT_MAX: Final = 1000  # of the API
 POLL_WAIT_MS: Final = 20_000
@@ -66,7 +69,7 @@ class Consumer:
         own = self._subscription
         return task_pb2.PollTasksRequest(type=own.type, worker=self._worker, limit=limit, lease_ms=own.lease_ms)
 
-    async def _until_answered(self, method: str, request: Any) -> Any:
+    async def _until_answered(self, method: str, request: Message) -> Any:
         failures = 0
         while True:
             try:
@@ -105,7 +108,7 @@ class Consumer:
             return _handlers.failure(asyncio.CancelledError("the handler was cancelled"), task)
         return running.result()
 
-    async def _renew(self, id: Any, task: Task, running: asyncio.Task[Report]) -> None:
+    async def _renew(self, id: task_pb2.TaskAttempt, task: Task, running: asyncio.Task[Report]) -> None:
         lease_ms = self._subscription.lease_ms
         while True:
             await asyncio.sleep(lease_ms / _RENEWALS_PER_LEASE / 1000)
@@ -121,17 +124,17 @@ class Consumer:
             except CloudlessError as error:
                 log.warning("the lease of %s in run/%d was not renewed: %s", task.type, task.run_id, error)
 
-    def _renewal(self, id: Any, lease_ms: int) -> task_pb2.RenewTaskRequest:
+    def _renewal(self, id: task_pb2.TaskAttempt, lease_ms: int) -> task_pb2.RenewTaskRequest:
         return task_pb2.RenewTaskRequest(namespace=self._namespace, id=id, lease_ms=lease_ms)
 
-    async def _give_back(self, id: Any) -> None:
+    async def _give_back(self, id: task_pb2.TaskAttempt) -> None:
         """Ends the lease now, so that another worker gets the task without using a retry."""
         try:
             await asyncio.wait_for(self._call("RenewTask", self._renewal(id, 1)), _RETURN_TIMEOUT_S)
         except (CloudlessError, TimeoutError):
             log.warning("a task of run/%d is offered again only when its lease ends", id.run_id)
 
-    async def _report(self, id: Any, report: Report) -> Any | None:
+    async def _report(self, id: task_pb2.TaskAttempt, report: Report) -> Any | None:
         """Returns the next task, if the coordinator had one ready. A report is repeated until it is answered."""
         report.namespace = self._namespace
         report.id.CopyFrom(id)
@@ -158,7 +161,7 @@ def _is_refusal(report: Report) -> bool:
     return isinstance(report, task_pb2.FailTaskRequest) and report.code == _REFUSED
 
 
-def _task_of(leased: Any) -> Task:
+def _task_of(leased: task_pb2.WorkerTask) -> Task:
     return Task(
         leased.type,
         from_json(leased.input_json),

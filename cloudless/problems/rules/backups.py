@@ -7,10 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.wording import span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
 
 INTERVALS_MAX: Final = 3
 DEFAULT_INTERVAL_MS: Final = 12 * 3_600_000  # for downloads from a coordinator that schedules no backups
@@ -80,17 +83,17 @@ def problems(facts: Facts) -> Iterator[Problem]:
     yield _warning("", "NoRemoteCopy", cause, step)
 
 
-def good_backup(statuses: Sequence[Any]) -> GoodBackup | None:
+def good_backup(statuses: Sequence[control_pb2.GetStatusResponse]) -> GoodBackup | None:
     """The backup that outlives any one machine, is recent and holds the present fabric."""
     return _survivor([copy for copy in _copies(statuses) if copy.recent and copy.complete])
 
 
-def remote_backup(statuses: Sequence[Any]) -> GoodBackup | None:
+def remote_backup(statuses: Sequence[control_pb2.GetStatusResponse]) -> GoodBackup | None:
     """The newest backup that outlives any one machine, however old."""
     return _survivor(_copies(statuses))
 
 
-def metadata_survives(statuses: Sequence[Any]) -> int | None:
+def metadata_survives(statuses: Sequence[control_pb2.GetStatusResponse]) -> int | None:
     """How many machines can fail without losing the replicated state. None if unknown, as with etcd."""
     if not statuses or statuses[0].store_engine == "etcd":
         return None
@@ -108,7 +111,7 @@ def _survivor(copies: Sequence[Copy]) -> GoodBackup | None:
     return min(found, key=lambda each: each.age_ms, default=None)
 
 
-def _copies(statuses: Sequence[Any]) -> list[Copy]:
+def _copies(statuses: Sequence[control_pb2.GetStatusResponse]) -> list[Copy]:
     changed_at_ms = max((status.fabric_changed_at_ms for status in statuses), default=0)
     key_saved = not any(status.recovery_key_file for status in statuses)
     return [
@@ -126,7 +129,7 @@ def _copies(statuses: Sequence[Any]) -> list[Copy]:
     ]
 
 
-def _of_recovery(statuses: Sequence[Any]) -> Iterator[Problem]:
+def _of_recovery(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Problem]:
     if statuses and all(status.HasField("recovery_key_id") and not status.recovery_key_id for status in statuses):
         cause = "the fabric has no recovery key, so no node keeps a copy of the coordinators' state"
         yield _warning("", "NoRecoveryKey", cause, "create one, and store it safely: cloudlessctl backup key")
@@ -147,7 +150,7 @@ def _of_recovery(statuses: Sequence[Any]) -> Iterator[Problem]:
             )
 
 
-def _of_schedule(status: Any) -> Problem | None:
+def _of_schedule(status: control_pb2.GetStatusResponse) -> Problem | None:
     name, interval_ms, made_at_ms = status.coordinator_id, status.backup_interval_ms, status.last_backup_at_ms
     age_ms = max(0, status.wall_clock_ms - made_at_ms)
     newest = f"the latest backup of {name} is {span(age_ms)} old" if made_at_ms else f"{name} has no backup"

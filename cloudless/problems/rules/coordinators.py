@@ -6,11 +6,14 @@ A version that does not report a value causes no problem.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.host import disk_room
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.wording import counted, span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
 
 FULL_BYTES: Final = 64 * 2**20
 AUTHORITY_LEFT_MS: Final = 90 * 24 * 3_600_000
@@ -39,7 +42,7 @@ def size(size_bytes: int) -> str:
     return f"{size_bytes / 1e9:.1f} GB" if size_bytes >= 10**9 else f"{size_bytes / 1e6:.0f} MB"
 
 
-def _leader(statuses: Sequence[Any]) -> Iterator[Problem]:
+def _leader(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Problem]:
     if not any(status.leader_id for status in statuses):
         step = "bring a majority of the voters back"
         if statuses[0].store_engine == "etcd":
@@ -47,7 +50,7 @@ def _leader(statuses: Sequence[Any]) -> Iterator[Problem]:
         yield Problem(Severity.CRITICAL, "coordinator", "", "NoLeader", "no coordinator knows a leader", step)
 
 
-def _members(statuses: Sequence[Any]) -> Iterator[Problem]:
+def _members(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Problem]:
     """Only the leader knows when a member last answered, and how far a learner is."""
     said = max(statuses, key=lambda status: (status.term, status.leader_id == status.coordinator_id))
     if said.store_engine != "raft":
@@ -71,7 +74,7 @@ def _members(statuses: Sequence[Any]) -> Iterator[Problem]:
         yield Problem(Severity.WARNING, "coordinator", name, "NotVoting", cause, step)
 
 
-def _address(status: Any) -> Iterator[Problem]:
+def _address(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
     if not status.left_behind:
         return
     name, nodes = status.coordinator_id, sorted(status.left_behind)
@@ -85,7 +88,7 @@ def _address(status: Any) -> Iterator[Problem]:
     yield Problem(Severity.WARNING, "coordinator", name, "AddressChanged", cause, MOVED_STEP)
 
 
-def _disk(status: Any) -> Iterator[Problem]:
+def _disk(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
     if not status.data_total_bytes:
         return
     name, free_bytes = status.coordinator_id, status.data_free_bytes
@@ -98,7 +101,7 @@ def _disk(status: Any) -> Iterator[Problem]:
         yield Problem(Severity.WARNING, "coordinator", name, "DiskLow", cause, step)
 
 
-def _master_key(status: Any) -> Iterator[Problem]:
+def _master_key(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
     name = status.coordinator_id
     if status.master_key_problem:
         step = "give it the fabric's key in master_key.source; until then it serves no secret's values"
@@ -108,7 +111,7 @@ def _master_key(status: Any) -> Iterator[Problem]:
         yield Problem(Severity.WARNING, "coordinator", name, "MasterKey", status.master_key_notice, step)
 
 
-def _authority(statuses: Sequence[Any]) -> Iterator[Problem]:
+def _authority(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Problem]:
     """Each coordinator has a copy of the issuing certificate; the one that expires first counts."""
     telling = [status for status in statuses if status.authority_expires_at_ms]
     if not telling:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.wording import span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
 
 # A refused agent tries again within 30 minutes, and its attempts are recorded every 10.
 SHOWN_MS: Final = 45 * 60_000
@@ -33,7 +36,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield Problem(Severity.ERROR, "node", name, "DuplicateIdentity", cause, f"switch the clone off, or {renew}")
 
 
-def _is_refusing(view: Any, views: Sequence[Any], *, now_ms: int) -> bool:
+def _is_refusing(view: control_pb2.NodeView, views: Sequence[control_pb2.NodeView], *, now_ms: int) -> bool:
     """Whether a refused device is still there, and has not become another node since."""
     refused = view.refused
     if not refused.at_ms or now_ms >= refused.at_ms + SHOWN_MS:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.exposure.closed import NOT_ENABLED, REMOVED
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.app.taken_down import APP_DOWN
 from cloudless.wording import span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import ingress_pb2
 
 EXPIRING_MS: Final = 14 * 86_400_000
 
@@ -39,7 +42,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             )
 
 
-def _expiring(ingress: Any, now_ms: int) -> Iterator[Problem]:
+def _expiring(ingress: ingress_pb2.Ingress, now_ms: int) -> Iterator[Problem]:
     """The fabric cannot renew a certificate from a secret. One with a short life counts only in its last fifth."""
     namespace, name = ingress.metadata.namespace, ingress.metadata.name
     for each in ingress.status.certificates:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import types_pb2
 from cloudless.core.nodes import offline_boot
@@ -14,6 +14,9 @@ from cloudless.problems.rules.coordinators import MOVED_STEP
 from cloudless.problems.sleep import SLEEPS_LABEL, is_asleep
 from cloudless.problems.unprotected import volumes_with_snapshots
 from cloudless.wording import span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
 
 SKEW_MS: Final = 2_000
 
@@ -48,15 +51,15 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield replace(each, next_step=each.next_step + failover) if is_needed else each
 
 
-def is_ready(node: Any) -> bool:
+def is_ready(node: types_pb2.Node) -> bool:
     return bool(node.state == types_pb2.NODE_STATE_READY)
 
 
-def state_of(node: Any) -> str:
+def state_of(node: types_pb2.Node) -> str:
     return str(types_pb2.NodeState.Name(node.state)).removeprefix("NODE_STATE_").title().replace("_", "")
 
 
-def _of_node(view: Any, *, now_ms: int, window_ms: int, left_behind: bool) -> Iterator[Problem]:
+def _of_node(view: control_pb2.NodeView, *, now_ms: int, window_ms: int, left_behind: bool) -> Iterator[Problem]:
     node, name = view.node, view.node.id
     if node.certificate_expires_at_ms and node.certificate_expires_at_ms + window_ms <= now_ms:
         step = f"if you trust the node and it is running: cloudlessctl node approve {name}"

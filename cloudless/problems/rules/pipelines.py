@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.workloads import BLOCKING_MS_MAX
 from cloudless.wording import span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import trigger_pb2
 
 DELAY_MS_MAX: Final = 60_000
 
@@ -31,7 +34,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield Problem(Severity.WARNING, "workflow", name, "CheckWarned", cause, step, namespace)
 
 
-def _of_schedule(pipeline: Any, now_ms: int) -> Iterator[tuple[str, str, str]]:
+def _of_schedule(pipeline: trigger_pb2.Pipeline, now_ms: int) -> Iterator[tuple[str, str, str]]:
     """The reason, cause and next step of each problem."""
     where = f"-n {pipeline.namespace}"
     if run := pipeline.failed_run:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
 from cloudless.problems.model import Facts, Problem, Severity
@@ -13,6 +13,9 @@ from cloudless.resources.bucket.snapshots import BucketSnapshotPolicy, next_due_
 from cloudless.resources.snapshotschedule.model import DEFAULT
 from cloudless.resources.volume.standby import INTERVAL_MS
 from cloudless.wording import span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import bucket_pb2
 
 OVERDUE_MS: Final = 3_600_000
 STANDBY_LAG_MS: Final = 15 * 60_000  # beyond its interval
@@ -36,7 +39,12 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield Problem(severity, "bucket", bucket.metadata.name, reason, cause, step, bucket.metadata.namespace)
 
 
-def _of_volume(volume: Any, policy: Any, snapshots: list[Any], now_ms: int) -> Iterator[_Finding]:
+def _of_volume(
+    volume: volume_pb2.PersistentVolume,
+    policy: volume_pb2.SnapshotPolicy,
+    snapshots: list[volumesnapshot_pb2.VolumeSnapshotStatus],
+    now_ms: int,
+) -> Iterator[_Finding]:
     status, target = volume.status, f"{volume.metadata.name} -n {volume.metadata.namespace}"
     describe = f"see `cloudlessctl describe volume {target}`"
     if status.check.damaged:
@@ -62,7 +70,7 @@ def _of_volume(volume: Any, policy: Any, snapshots: list[Any], now_ms: int) -> I
         yield Severity.WARNING, "StandbyBehind", ": ".join(filter(None, (cause, standby.message))), describe
 
 
-def _of_bucket(bucket: Any, now_ms: int) -> Iterator[_Finding]:
+def _of_bucket(bucket: bucket_pb2.Bucket, now_ms: int) -> Iterator[_Finding]:
     spec, taken = bucket.spec.snapshots, bucket.snapshots
     if not (bucket.spec.HasField("snapshots") or bucket.HasField("snapshots")):
         return

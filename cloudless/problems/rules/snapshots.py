@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
@@ -12,17 +12,20 @@ from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volumesnapshot.model import DATA_LOST, is_lost
 from cloudless.wording import listed, span
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
+
 PENDING_MS_MAX: Final = 15 * 60_000
 
 
-def unread_cause(statuses: Iterable[Any], now_ms: int) -> str:
+def unread_cause(statuses: Iterable[pb.VolumeSnapshotStatus], now_ms: int) -> str:
     """Returns since when the bucket of one of these snapshots cannot be read back, or an empty string."""
     unread = next((each.unread for each in statuses if each.unread.since_ms), None)
     waited = span(max(1000, now_ms - unread.since_ms)) if unread else ""
     return f"its snapshots could not be read back for {waited}: {unread.cause}" if unread else ""
 
 
-def has_failed(snapshot: Any, volume: Any) -> bool:
+def has_failed(snapshot: pb.VolumeSnapshot, volume: volume_pb2.PersistentVolume) -> bool:
     """Returns whether the snapshot has failed, unless the cause was a loss from which its volume has been restored."""
     status = snapshot.status
     is_over = status.message.endswith(" is Lost") and status.started_at_ms < volume.status.fill.finished_at_ms

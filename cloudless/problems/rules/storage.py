@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.wording import counted
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import repair_pb2
 
 FULL_SHARE: Final = 0.9
 _STATUS: Final = "`cloudlessctl storage status`"
@@ -41,7 +44,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield Problem(Severity.WARNING, "storage", holder.node_id, reason, cause, step)
 
 
-def survival(health: Any) -> str:
+def survival(health: repair_pb2.BucketHealth) -> str:
     """What the chunks of a `BucketHealth` survive."""
     if not health.chunks:
         return "no chunks are stored"
@@ -54,7 +57,7 @@ def survival(health: Any) -> str:
     return f"{text}, and {health.survives_with_absent} once the absent nodes return" if more else text
 
 
-def _of_bucket(health: Any) -> Problem | None:
+def _of_bucket(health: repair_pb2.BucketHealth) -> Problem | None:
     severity, cause = Severity.CRITICAL, survival(health)
     if health.lost:
         reason, step = "DataLost", "bring back a removed node or a replaced disk, or upload the affected objects again"
@@ -70,7 +73,7 @@ def _of_bucket(health: Any) -> Problem | None:
     return Problem(severity, "bucket", health.name, reason, cause, step, health.namespace)
 
 
-def _of_holder(holder: Any) -> Iterator[tuple[str, str, str]]:
+def _of_holder(holder: repair_pb2.HolderStatus) -> Iterator[tuple[str, str, str]]:
     """The reason, cause and next step of each warning."""
     name = holder.node_id
     if holder.refusing == "Unreachable":

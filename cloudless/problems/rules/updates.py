@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import app_update_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.app.updates import TIMEOUT_MS, activity, is_running
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2
 
 _GOING_BACK: Final = (pb.APP_UPDATE_PHASE_REVERTING, pb.APP_UPDATE_PHASE_RESTORING)  # the app is stopped
 _STOPPED_MS: Final = 300_000
@@ -23,7 +26,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield Problem(severity, "app", name, reason, " ".join(cause.split()), step, namespace)
 
 
-def _of_app(app: Any, now_ms: int) -> Iterator[tuple[Severity, str, str, str]]:
+def _of_app(app: app_pb2.App, now_ms: int) -> Iterator[tuple[Severity, str, str, str]]:
     state, describe = app.update, "see `cloudlessctl describe app {}`"
     last = state.updates[-1] if state.updates else pb.AppUpdate(phase=pb.APP_UPDATE_PHASE_SUCCEEDED)
     age_ms = now_ms - last.phase_since_ms

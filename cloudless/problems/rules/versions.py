@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import upgrade_pb2
 
 _NAMED_MAX: Final = 5
 
@@ -35,7 +38,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         yield Problem(Severity.WARNING, "agents", "", "VersionSkew", cause, step)
 
 
-def _of_keys(answer: Any) -> Iterator[Problem]:
+def _of_keys(answer: upgrade_pb2.GetUpgradeResponse) -> Iterator[Problem]:
     """A machine runs any code that its pinned key has signed, so one that missed a replacement is still exposed."""
     pinned, current = {each.key_id: list(each.machines) for each in answer.trusted_keys}, answer.release_key_id
     if len({*pinned, current} - {""}) < 2:

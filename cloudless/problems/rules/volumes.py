@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import volume_pb2 as pb
 from cloudless.core.storage.generations import VOLUME_OLDER
@@ -62,7 +62,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield Problem(severity, "volume", name, reason, cause, step, namespace)
 
 
-def _of_diverged(copy: Any, *, is_absent: bool) -> Problem:
+def _of_diverged(copy: pb.PersistentVolume, *, is_absent: bool) -> Problem:
     namespace, kept, name, node = (
         copy.metadata.namespace,
         copy.metadata.name,
@@ -84,7 +84,9 @@ def _of_diverged(copy: Any, *, is_absent: bool) -> Problem:
     return Problem(Severity.ERROR, "volume", name, "TwoWriters", cause, step, namespace, part=kept)
 
 
-def _of_external(volume: Any, place: str, absent: Mapping[str, str], describe: str) -> Iterator[tuple[str, str, str]]:
+def _of_external(
+    volume: pb.PersistentVolume, place: str, absent: Mapping[str, str], describe: str
+) -> Iterator[tuple[str, str, str]]:
     """A directory or share cannot fail over, and a share without `spec.node` needs no particular node."""
     status, again = volume.status, "delete the volume, which keeps the files, and create it again"
     if status.phase == pb.VOLUME_PHASE_LOST:
@@ -97,7 +99,7 @@ def _of_external(volume: Any, place: str, absent: Mapping[str, str], describe: s
         yield "Unhealthy", status.message, f"see {describe}"
 
 
-def _of_integrity(copy: Any) -> Iterator[Problem]:
+def _of_integrity(copy: pb.PersistentVolume) -> Iterator[Problem]:
     status, namespace = copy.status, copy.metadata.namespace
     name, found = status.copy_of or copy.metadata.name, described(status.damage.report)
     disk = f"the disk of {status.node_id}"
@@ -118,7 +120,7 @@ def _of_integrity(copy: Any) -> Iterator[Problem]:
 
 
 def _of_volume(
-    status: Any, absent: Mapping[str, str], describe: str, failover: str, now_ms: int
+    status: pb.VolumeStatus, absent: Mapping[str, str], describe: str, failover: str, now_ms: int
 ) -> Iterator[tuple[Severity, str, str, str]]:
     """`failover` is empty for a volume without a copy."""
     if status.phase == pb.VOLUME_PHASE_LOST:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import spec_pb2
 from cloudless.api.v1 import types_pb2 as pb
@@ -29,7 +29,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             yield Problem(severity, "workload", name, reason, cause, step.format(f"{name} -n {namespace}"), namespace)
 
 
-def _of_workload(workload: Any, now_ms: int) -> tuple[Severity, str, str, str] | None:
+def _of_workload(workload: pb.Workload, now_ms: int) -> tuple[Severity, str, str, str] | None:
     """The severity, reason, cause and next step, which has `{}` for the workload's name."""
     status, rollout = workload.status, workload.rollout
     has_runs = workload.spec.type in _RUN_TYPES
@@ -62,7 +62,7 @@ def _of_workload(workload: Any, now_ms: int) -> tuple[Severity, str, str, str] |
     return None
 
 
-def _of_active_cron(runs: Sequence[Any], now_ms: int) -> tuple[str, str] | None:
+def _of_active_cron(runs: Sequence[pb.JobRun], now_ms: int) -> tuple[str, str] | None:
     """The reason and cause. While a run is active, the phase says nothing about the other runs."""
     active = next((run for run in runs if run.phase == pb.RUN_PHASE_RUNNING), None)
     if active is not None and runs[-1].reason == "Forbidden" and now_ms - active.started_at_ms > BLOCKING_MS_MAX:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes.change import Indexed, Resource
@@ -12,6 +12,9 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.volume.model import VolumeSpec
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
@@ -23,7 +26,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         yield Problem(Severity.WARNING, "volume", finding.name, reason, finding.message, finding.remedy, namespace)
 
 
-def _resource(kind: str, item: Any, spec_type: type) -> Resource:
+def _resource(kind: str, item: volume_pb2.PersistentVolume, spec_type: type) -> Resource:
     return Resource(kind, from_proto(item.metadata, Metadata), from_proto(item.spec, spec_type))
 
 

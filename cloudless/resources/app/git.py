@@ -6,7 +6,7 @@ import dataclasses
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from cloudless.core.fields import Declared, quantity
 from cloudless.core.quick import quick_frozen
@@ -16,6 +16,9 @@ from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.errors import InvalidArgument
 from cloudless.resources.app.updates import BUSY
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_git_pb2
 
 # The phases of a commit.
 FETCHING: Final = "Fetching"
@@ -150,7 +153,7 @@ def parse_url(url: str) -> Address:
     return Address(parts.get("scheme", "ssh"), parts["user"], parts["host"].strip("[]"), port, parts["path"])
 
 
-def troubles(git: Any, app: str) -> Iterator[tuple[str, str, str]]:
+def troubles(git: app_git_pb2.AppGitState | AppGitState, app: str) -> Iterator[tuple[str, str, str]]:
     """The reason, cause and next step of what keeps a commit from being applied. `git` is an `AppGitState` or its
     message, and `app` names the app on a command line."""
     commit = git.commit.id[:12]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from cloudless.core.fields import Declared, quantity
 from cloudless.core.quick import quick_frozen
@@ -13,6 +13,9 @@ from cloudless.core.since import Since
 from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.errors import FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_update_pb2
 
 TIMEOUT_MS: Final = 900_000  # the defaults
 SETTLE_MS: Final = 60_000
@@ -183,17 +186,17 @@ def update_violations(policy: AppUpdatePolicy, path: str = "spec.updates") -> It
             yield Violation(f"{path}.excludeVolumes", what, "name a volume; see `cloudlessctl get volumes`")
 
 
-def is_running(update: Any) -> bool:
+def is_running(update: app_update_pb2.AppUpdate) -> bool:
     """`update` is a message of the API."""
     return _phase_of(update) not in ENDED
 
 
-def activity(update: Any) -> str:
+def activity(update: app_update_pb2.AppUpdate) -> str:
     """What an update of the API is doing; empty if it has ended."""
     return describe_step(update, _phase_of(update)) if is_running(update) else ""
 
 
-def describe_step(update: Any, phase: AppUpdatePhase | None) -> str:
+def describe_step(update: app_update_pb2.AppUpdate | AppUpdate, phase: AppUpdatePhase | None) -> str:
     """`update` is an AppUpdate or its message."""
     subject = f"the restore of point {update.restores}" if update.restores else f"update {update.number}"
     doing = (_OF_RESTORES.get(phase) if update.restores else None) or _ACTIVITIES.get(phase, "is in progress")

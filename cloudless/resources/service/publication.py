@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import spec_pb2
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import service_pb2
 
 NO_NODE: Final = "no ready node that runs containers matches its nodeSelector and nodeAddress, and opens node ports"
 PENDING: Final = "the node has not confirmed it; if this lasts, upgrade its agent and the coordinators"
@@ -14,13 +17,13 @@ UNCONFIRMED: Final = (PENDING, UNKNOWN)
 REMEDY: Final = "stop the program that uses the port, and it opens within seconds; or choose another port"
 
 
-def ports_of(service: Any) -> list[tuple[Any, int]]:
+def ports_of(service: service_pb2.Service) -> list[tuple[Any, int]]:
     """Each port with the node port that is in effect; 0: it has none."""
     numbers = service.node_ports or [port.node_port for port in service.spec.ports]
     return list(zip(service.spec.ports, numbers, strict=True))
 
 
-def states_of(service: Any, at: int) -> list[tuple[str, str]]:
+def states_of(service: service_pb2.Service, at: int) -> list[tuple[str, str]]:
     """For the port at this index: each node, and why the port is not known to be open there. A single entry without a
     node explains why there are no nodes."""
     if not service.HasField("publication"):
@@ -29,7 +32,7 @@ def states_of(service: Any, at: int) -> list[tuple[str, str]]:
     return [(node.node_id, PENDING if node.pending else node.closed.get(at, "")) for node in nodes] or [("", NO_NODE)]
 
 
-def closed_ports(service: Any) -> Iterator[tuple[str, str, str]]:
+def closed_ports(service: service_pb2.Service) -> Iterator[tuple[str, str, str]]:
     """Port (`53/UDP`), node and cause, for each node port that is known not to be open."""
     for at, (port, number) in enumerate(ports_of(service)):
         name = f"{number}/{'UDP' if port.protocol == spec_pb2.PROTOCOL_UDP else 'TCP'}"
@@ -38,7 +41,7 @@ def closed_ports(service: Any) -> Iterator[tuple[str, str, str]]:
                 yield name, node_id, why
 
 
-def summary_of(service: Any) -> str:
+def summary_of(service: service_pb2.Service) -> str:
     """`2/3 nodes`: how many have all their ports of the service open. Empty without node ports."""
     indexes = [at for at, (_, number) in enumerate(ports_of(service)) if number]
     if not indexes or not service.HasField("publication"):

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata, validate_name
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import SnapshotPolicy, policy_violations
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volumesnapshot_pb2
+    from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 TAKEN_BY: Final = "cloudless.dev/snapshot-schedule"  # label of a snapshot: the schedule that took it
 DEFAULT: Final = "fabric.default"  # stands for the fabric's default protection; no schedule can have this name
@@ -35,7 +39,7 @@ class SnapshotSchedule:
     volumes: tuple[str, ...] = ()  # that follow it; computed when read
 
 
-def is_default(snapshot: Any) -> bool:
+def is_default(snapshot: volumesnapshot_pb2.VolumeSnapshot | VolumeSnapshot) -> bool:
     """Whether the fabric's default protection took it. Takes a VolumeSnapshot or its message.
 
     Anyone can set the label, but a user's write also sets `updated_at_ms`."""

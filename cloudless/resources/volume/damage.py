@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.wording import counted
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2, volume_task_pb2
+    from cloudless.core.storage.volume_damage import DamageReport
+    from cloudless.resources.volume.integrity import VolumeDamage
 
-def described(report: Any) -> str:
+
+def described(report: volume_task_pb2.DamageReport | DamageReport) -> str:
     """Such as "/a.jpg and 2 other files are damaged". Takes a DamageReport or its message."""
     parts = []
     if report.files:
@@ -21,7 +26,7 @@ def described(report: Any) -> str:
     return ", and ".join(parts)
 
 
-def may_carry(damage: Any, copy: str, taken_at_ms: int | None) -> bool:
+def may_carry(damage: volume_pb2.VolumeDamage | VolumeDamage, copy: str, taken_at_ms: int | None) -> bool:
     """Whether a copy of a volume may have got its damage. Takes a VolumeDamage, its message or None. `taken_at_ms` is
     None for a standby."""
     if damage is None or not damage.report.count or copy in (*damage.standbys, *damage.snapshots):
@@ -29,7 +34,7 @@ def may_carry(damage: Any, copy: str, taken_at_ms: int | None) -> bool:
     return taken_at_ms is None or taken_at_ms >= damage.found_at_ms
 
 
-def doubt(report: Any) -> str:
+def doubt(report: DamageReport) -> str:
     """Of a report with uncertain files."""
     named = ", ".join([each.path for each in report.files if each.uncertain][:3]) or "some files"
     return f"{named} may have been edited by a program that kept the modification time, and a repair would undo that"

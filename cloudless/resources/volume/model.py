@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
@@ -22,6 +22,9 @@ from cloudless.resources.volume.location import location_violations
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource, policy_violations
 from cloudless.resources.volume.standby import StandbyPolicy, StandbyStatus, VolumeSync, standby_violations
 from cloudless.resources.volume.transfer import VolumeFill, VolumeTransfer
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
 
 # A stored standby status has no field for a reason, so `cloudless.problems` recognises these texts in its message.
 NO_STANDBY: Final = "cannot get a standby: "
@@ -120,7 +123,7 @@ class PersistentVolume:
     deleting: bool = False  # until its node confirms that the data is gone
 
 
-def external_location(spec: Any) -> str:
+def external_location(spec: volume_pb2.VolumeSpec | VolumeSpec) -> str:
     """The directory or share whose files the volume shows, such as /srv/media or nfs://nas/media; empty if its data is
     Cloudless's own. Such a volume has no size, standby or failover. Takes a VolumeSpec or its message."""
     if (share := spec.share) is not None and share.server:
@@ -128,12 +131,12 @@ def external_location(spec: Any) -> str:
     return str(spec.directory.path) if spec.directory is not None else ""
 
 
-def is_external(spec: Any) -> bool:
+def is_external(spec: VolumeSpec) -> bool:
     """Whether its data is not Cloudless's own. Takes a VolumeSpec or its message."""
     return bool(external_location(spec))
 
 
-def full_percent(status: Any) -> int:
+def full_percent(status: volume_pb2.VolumeStatus | VolumeStatus) -> int:
     """How full a nearly full volume is, otherwise 0. A thin one grows instead. Takes a VolumeStatus or its message."""
     if status.thin or not 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
         return 0

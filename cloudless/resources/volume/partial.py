@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
+    from cloudless.resources.volume.transfer import VolumeFill
 
 
-def damage_of(fill: Any) -> str:
+def damage_of(fill: volume_pb2.VolumeFill | VolumeFill | None) -> str:
     """What a partial restore lacks; empty for a complete one. Takes a VolumeFill, its message or None."""
     if fill is None or not fill.damaged_files:
         return ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules.validation import validate_metadata
@@ -15,6 +15,9 @@ from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volume.transfer import TaskProgress
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volumesnapshot_pb2
 
 DATA_LOST: Final = "DataLost"  # the `reason` of a ready snapshot that cannot be restored in full
 
@@ -123,7 +126,7 @@ class VolumeRepository:
     keepers: Annotated[tuple[RepositoryKeeper, ...], Since(19)] = ()  # only these get its chunks; empty: any holder
 
 
-def is_lost(snapshot: Any) -> bool:
+def is_lost(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> bool:
     """Returns whether a snapshot, as the API returns it, lacks objects. A damaged one only has unreadable chunks."""
     return bool(snapshot.status.reason == DATA_LOST and snapshot.status.message.startswith("lost:"))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
@@ -43,6 +43,9 @@ from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.errors import InvalidArgument, NotFound, PermissionDenied
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 POLICY_BYTES_MAX: Final = 64 * 2**10
 TESTED_MAX: Final = 100  # most workloads, and most policies, in one test
@@ -143,7 +146,7 @@ def _verdicts(
     return verdicts
 
 
-def _policy(message: Any, path: str = "") -> tuple[Metadata, PolicySpec]:
+def _policy(message: pb.PutPolicyRequest, path: str = "") -> tuple[Metadata, PolicySpec]:
     """Converts and validates a policy. Raises InvalidArgument that lists every violation."""
     metadata, spec = from_proto(message.metadata, Metadata), from_proto(message.spec, PolicySpec)
     violations = list(policy_violations(metadata, spec))
@@ -159,7 +162,7 @@ def _policy(message: Any, path: str = "") -> tuple[Metadata, PolicySpec]:
     return metadata, spec
 
 
-def _has_unknown_fields(message: Any) -> bool:
+def _has_unknown_fields(message: Message) -> bool:
     if len(UnknownFieldSet(message)):
         return True
     for field, value in message.ListFields():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.changes.change import Resource, Stored
@@ -12,6 +12,9 @@ from cloudless.changes.owners import belongs
 from cloudless.changes.reach import password_users
 from cloudless.coordinator.apps.definitions import resources
 from cloudless.core.spec import Metadata, all_containers
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import service_pb2, spec_pb2
 
 
 def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals: Sequence[Finding]) -> None:
@@ -49,7 +52,7 @@ def _present_proxies(before: Stored, app: Metadata) -> dict[tuple[str, str], pb.
     return {("ProxyConfig", name): pb.AppResource(stored={"kind": "ProxyConfig", "name": name}) for name in names}
 
 
-def _publish_alike(spec: Any, present: Resource | None) -> None:
+def _publish_alike(spec: service_pb2.ServiceSpec, present: Resource | None) -> None:
     published = {each.port: each for each in (present.spec.ports if present else ()) if each.is_published}
     for port in list(spec.ports):
         if not (port.node_port or port.auto_node_port):
@@ -66,7 +69,7 @@ def _publish_alike(spec: Any, present: Resource | None) -> None:
     spec.allow_from[:] = [each for each in spec.allow_from if each in admitted or "*" in admitted]
 
 
-def _use_the_host_alike(spec: Any, present: Resource | None) -> None:
+def _use_the_host_alike(spec: spec_pb2.WorkloadSpec, present: Resource | None) -> None:
     opened = {port.host_port for each in all_containers(present.spec) for port in each.ports} if present else set()
     for port in (port for each in (*spec.init_containers, *spec.containers) for port in each.ports):
         port.host_port = port.host_port if port.host_port in opened else 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.api.v1 import app_git_pb2
 from cloudless.api.v1 import app_pb2 as pb
@@ -26,6 +26,9 @@ from cloudless.coordinator.rpc.staging import Stage
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.resources.app.model import FAILED, App, AppRevision
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_update_pb2, restore_point_pb2
+
 
 class Reach(Enum):
     """What a rollback does with a route, a port or a bucket that it would open."""
@@ -35,7 +38,9 @@ class Reach(Enum):
     KEEP_CLOSED = auto()
 
     @classmethod
-    def of(cls, request: Any) -> Reach:
+    def of(
+        cls, request: pb.RollbackAppRequest | app_update_pb2.UndoAppUpdateRequest | restore_point_pb2.RestoreAppRequest
+    ) -> Reach:
         return cls.KEEP_CLOSED if request.keep_closed else cls.ALLOW_WIDER if request.allow_wider else cls.REFUSE
 
 

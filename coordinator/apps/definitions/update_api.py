@@ -98,18 +98,22 @@ class Updates(BaseHandlers):
         draft = await self._write(request, lambda draft: advancing.cancel(draft, actor=current().caller.actor))
         return pb.CancelAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate))
 
-    def _draft(self, request: Any) -> Draft:
+    def _draft(self, request: pb.CancelAppUpdateRequest | pb.UndoAppUpdateRequest | pb.UpdateAppRequest) -> Draft:
         store = self._backend.store
         app = find_app(store.snapshot.state, namespace_or_default(request.namespace), request.name)
         deadlines = Deadlines(store.now_ms(), store.clock_stability)
         return Draft(store.snapshot.state, app, index=store.snapshot.index, deadlines=deadlines)
 
-    async def _read(self, request: Any) -> Draft:
+    async def _read(self, request: pb.CancelAppUpdateRequest | pb.UndoAppUpdateRequest | pb.UpdateAppRequest) -> Draft:
         refuse_violations(validate_metadata(Metadata(request.name, namespace_or_default(request.namespace))))
         await self._backend.store.read_barrier()
         return self._draft(request)
 
-    async def _write(self, request: Any, decide: Callable[[Draft], None]) -> Draft:
+    async def _write(
+        self,
+        request: pb.CancelAppUpdateRequest | pb.UndoAppUpdateRequest | pb.UpdateAppRequest,
+        decide: Callable[[Draft], None],
+    ) -> Draft:
         """Returns the draft that was committed; for a retry, one of the present state."""
         drafts = [self._draft(request)]
 

@@ -9,7 +9,7 @@ import hashlib
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 import idna
 
@@ -67,7 +67,7 @@ def host_of(text: str) -> str:
         raise InvalidArgument(f"{text[:80]!r} is not a host name: {error}", reason="BadDomain") from None
 
 
-def created_for(own: Members, host: str) -> dict[tuple[str, str], Any]:
+def created_for(own: Members, host: str) -> dict[tuple[str, str], Ingress]:
     return {name: each for name, each in own.items() if metadata_of(each).annotations.get(DOMAIN) == host}
 
 

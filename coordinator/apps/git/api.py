@@ -65,7 +65,7 @@ class AppGit(BaseHandlers):
         return bool(secret) and hmac.compare_digest(given.encode(), wanted)
 
 
-def _key(request: Any) -> tuple[str, str]:
+def _key(request: pb.ApproveAppCommitRequest | pb.SyncAppRequest) -> tuple[str, str]:
     key = namespace_or_default(request.namespace), request.name
     if not all(map(is_dns_label, key)):
         raise InvalidArgument("the namespace or the name of the app is not valid", reason="BadValue")

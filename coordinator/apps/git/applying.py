@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import app_follower_pb2 as pb
 from cloudless.api.v1 import app_pb2
@@ -30,6 +30,9 @@ from cloudless.resources.app import model
 from cloudless.resources.app.git import APPLIED, BUILDING, FAILED, FETCHING, WAITING, AppCommit, AppGitState
 from cloudless.resources.app.model import App
 from cloudless.resources.configmap.model import ConfigMap
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_git_pb2
 
 MESSAGE_MAX: Final = 2000
 _IMAGES_MAX: Final = 100
@@ -62,7 +65,7 @@ def printable(text: str, length_max: int = MESSAGE_MAX) -> str:
     return "".join(each if each.isprintable() or each == "\n" else " " for each in text[:length_max]).strip()
 
 
-def commit_of(message: Any) -> AppCommit:
+def commit_of(message: app_git_pb2.AppCommit) -> AppCommit:
     subject, author = (" ".join(printable(each, 200).split()) for each in (message.subject, message.author))
     return AppCommit(message.id, subject, author)
 

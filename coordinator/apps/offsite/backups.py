@@ -29,7 +29,7 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.label_matching import replica_labels, selects
 from cloudless.core.syntax.labels import APP
 from cloudless.resources.app.model import App
-from cloudless.resources.ingress.model import IngressSpec
+from cloudless.resources.ingress.model import Ingress, IngressSpec
 from cloudless.resources.snapshotschedule.model import DEFAULT
 from cloudless.resources.volume.model import PersistentVolume, is_external
 from cloudless.resources.volume.policy import location_of
@@ -192,7 +192,7 @@ def _policies_by_hand(present: Members, workloads: list[WorkloadRecord]) -> dict
     }
 
 
-def _is_changed(name: Name, record: Any) -> bool:
+def _is_changed(name: Name, record: Ingress) -> bool:
     return bool(protection.undeclared(Resource(name[0], record.metadata, record.spec)))
 
 

@@ -102,7 +102,7 @@ class RestorePoints(BaseHandlers):
                     await read_back(self._backend, Reader(Envelope.of(self._backend.keyring), only=external))
 
 
-def _app_of(state: State, request: Any) -> App:
+def _app_of(state: State, request: pb.ListRestorePointsRequest | pb.RestoreAppRequest) -> App:
     namespace = namespace_or_default(request.namespace)
     refuse_violations(validate_metadata(Metadata(request.name, namespace)))
     return find_app(state, namespace, request.name)

@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Iterable
 from functools import lru_cache
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import unquote
 
 from cloudless.coordinator.access.audit.recorder import Recorder
 from cloudless.coordinator.access.core.audit import CheckpointAudit, RecordAudit
-from cloudless.coordinator.core.commands import RecordEvent
+from cloudless.coordinator.core.commands import PutWorkload, RecordEvent
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.call import ANONYMOUS, Call, Signature, Unread, current_or_none
 from cloudless.coordinator.rpc.interceptors.audit_subject import Subject, Subjects
@@ -27,6 +27,9 @@ from cloudless.core.quick import replace
 from cloudless.errors import CloudlessError, DeadlineExceeded, Internal, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import NODE
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 _TEXT_MAX: Final = 320
 _NOT_WRITES: Final = frozenset({RecordEvent, RecordAudit, CheckpointAudit})
@@ -90,7 +93,7 @@ class Auditing:
     def authorized(self, method: Signature, proceed: Proceed) -> Proceed:
         declared = self._methods.get(method.name, _UNKNOWN)
 
-        def unary(call: Call, request: Any) -> Awaitable[Any]:
+        def unary(call: Call, request: Message) -> Awaitable[Any]:
             call.request = request
             if declared.audit is Audit.SECRET and call.caller.kind != NODE and self._recorder.stalled:
                 raise Unavailable(
@@ -207,7 +210,7 @@ def carried(command: Any, request_id: str, actor: str) -> AuditRecord | None:
     return record
 
 
-def record_refusal(command: Any, error: CloudlessError) -> None:
+def record_refusal(command: PutWorkload, error: CloudlessError) -> None:
     """For the handler of a bulk write, which reports a refused command in its response instead of raising."""
     call = current_or_none()
     if call is not None and call.audit is not None:

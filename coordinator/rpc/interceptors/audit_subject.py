@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from google.protobuf.descriptor import MethodDescriptor
 
 from cloudless.coordinator.rpc.access import DEFAULT_NAMESPACE, Rule, Scope
 from cloudless.resources import KINDS
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from cloudless.api.v1 import spec_pb2
+    from cloudless.core.spec import Metadata
 
 INVALID: Final = "(invalid)"
 NAMES_MAX: Final = 32
@@ -86,10 +92,10 @@ class Subjects:
                 return Subject(self._namespace(request, message), tuple(_named(kind, name) for name in names), detail)
         return Subject(self._namespace(request, message), (self.kind,), detail)
 
-    def of_metadata(self, metadata: Any) -> Subject:
+    def of_metadata(self, metadata: spec_pb2.Metadata | Metadata) -> Subject:
         return Subject(_checked(metadata.namespace or DEFAULT_NAMESPACE), (_named(self.kind, metadata.name),), "")
 
-    def _namespace(self, request: Any, message: Any) -> str:
+    def _namespace(self, request: Message, message: Any) -> str:
         if self._rule.scope in (Scope.NAMED, Scope.VISIBLE):
             found = tuple(self._rule.namespaces(request) or ())
             return _checked(found[0]) if len(found) == 1 else ""
@@ -104,7 +110,7 @@ def _named(kind: str, name: str) -> str:
     return f"{kind}/{name if _is_name(name) or (kind == 'coordinator' and _is_coordinator_id(name)) else INVALID}"
 
 
-def _details(message: Any, fields: Iterable[str]) -> Iterable[str]:
+def _details(message: Message, fields: Iterable[str]) -> Iterable[str]:
     for field in fields:
         value = getattr(message, field)
         if value or field == "replicas":

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from prometheus_client import Counter
 
@@ -24,6 +24,9 @@ from cloudless.identity.ca import CertificateAuthority, issued_at_ms
 from cloudless.identity.credentials import NEW_FOR_A_PERSON
 from cloudless.identity.csr import CertificateInfo, read_certificate
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 REFUSED = Counter("cloudless_auth_failed_total", "Calls and enrolments whose caller was refused.", ["reason"])
 
@@ -90,7 +93,7 @@ class Authentication:
             call.principal = self.caller(call.context)
             return proceed(call, request)
 
-        def anonymous(call: Call, request: Any) -> Awaitable[Any]:
+        def anonymous(call: Call, request: Message) -> Awaitable[Any]:
             call.principal = ANONYMOUS
             return proceed(call, request)
 

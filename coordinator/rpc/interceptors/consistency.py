@@ -11,7 +11,7 @@ the call once more after the barrier.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from prometheus_client import Counter
 
@@ -23,6 +23,9 @@ from cloudless.errors import InvalidArgument, NotFound, PermissionDenied, Unauth
 from cloudless.identity.channel import CONSISTENCY_METADATA, LINEARIZABLE, STALE
 from cloudless.identity.spiffe import COORDINATOR, NODE
 from cloudless.observe.counters import LoopCounter
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 _UNKNOWN: Final = frozenset({"UserUnknown", "TokenUnknown"})
 # Reasons that a lagging coordinator may give wrongly.
@@ -89,7 +92,7 @@ class Consistency:
             await self._barrier()
         return await proceed(call, request)
 
-    async def _stale(self, call: Call, request: Any, proceed: Proceed) -> Any:
+    async def _stale(self, call: Call, request: Message | None, proceed: Proceed) -> Any:
         """Serves a stale read. Waits for the leader only for an unknown caller: a restarted coordinator knows no users
         until it has heard from a leader."""
         try:

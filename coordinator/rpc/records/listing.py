@@ -9,7 +9,7 @@ import heapq
 import json
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
 
 from cloudless.coordinator.core.link_index import INDEXED
 from cloudless.coordinator.core.state import State
@@ -23,6 +23,9 @@ from cloudless.core.syntax import selectors
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT, NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.syntax.selectors import Selector
 from cloudless.errors import InvalidArgument, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2, policy_pb2, secret_pb2
 
 T = TypeVar("T")
 
@@ -74,7 +77,12 @@ def everything(_item: Any) -> bool:
 
 
 def query(
-    call: Call, options: Any, *, where: Callable[[Any], bool] = everything, filters: str = "", role: Role = Role.VIEWER
+    call: Call,
+    options: control_pb2.ListOptions | policy_pb2.ListPoliciesRequest | secret_pb2.ListSecretsRequest,
+    *,
+    where: Callable[[Any], bool] = everything,
+    filters: str = "",
+    role: Role = Role.VIEWER,
 ) -> Query[Any]:
     """Builds the query for `ListOptions`. `filters` encodes the kind's own filters, for the page token. Raises
     InvalidArgument (BadSelector)."""
@@ -95,7 +103,9 @@ def query(
     )
 
 
-def inline_query(call: Call, request: Any, role: Role) -> Query[Any]:
+def inline_query(
+    call: Call, request: policy_pb2.ListPoliciesRequest | secret_pb2.ListSecretsRequest, role: Role
+) -> Query[Any]:
     """As `query`, for a request that has the fields of `ListOptions` itself. Its digest matches the page tokens of
     older coordinators."""
     digest = f"{request.all_namespaces or namespace_or_default(request.namespace)}/{request.label_selector}"[:200]

@@ -7,12 +7,15 @@ message in place.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.coordinator.rpc.call import current
 from cloudless.core.model import Role
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, COMPOSE_PROJECT
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import ingress_proxy_pb2, types_pb2
 
 HIDDEN: Final = "(hidden)"
 _OWN_ANNOTATIONS: Final = ("cloudless.dev/", "compose.cloudless.dev/", COMPOSE_PROJECT)
@@ -28,7 +31,7 @@ def _is_of_app(labels: Mapping[str, str]) -> bool:
     return COMPOSE_PROJECT in labels and (APP in labels or COMPOSE_ONE_OFF in labels)
 
 
-def hide_workload(workload: Any) -> None:
+def hide_workload(workload: types_pb2.Workload) -> None:
     annotations = workload.metadata.annotations
     for key in list(annotations):
         if not key.startswith(_OWN_ANNOTATIONS):
@@ -48,7 +51,7 @@ def hide_spec(message: Any) -> None:
                 hide_spec(each)
 
 
-def hide_labels(services: Iterable[Any]) -> None:
+def hide_labels(services: Iterable[ingress_proxy_pb2.LabelledService]) -> None:
     """Of `LabelledService` messages."""
     for labels in (each.labels for each in services):
         for key in [key for key in labels if not key.startswith(_OWN_ANNOTATIONS)]:

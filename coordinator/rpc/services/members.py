@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
@@ -27,6 +27,9 @@ from cloudless.coordinator.usage import copies
 from cloudless.core.model import Severity
 from cloudless.errors import PermissionDenied, Unavailable
 
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.http2.call import ServerCall
+
 log = structlog.get_logger(__name__)
 
 
@@ -37,7 +40,7 @@ class Members(BaseHandlers):
     """Refuses callers that are not coordinators of this fabric: PermissionDenied (CoordinatorUnknown,
     CoordinatorRemoved). `Observe` and `RelayChannel` use only this process's sessions, so they need no leader."""
 
-    async def FetchIdentity(self, request: pb.FetchIdentityRequest, context: Any) -> pb.FetchIdentityResponse:
+    async def FetchIdentity(self, request: pb.FetchIdentityRequest, context: ServerCall) -> pb.FetchIdentityResponse:
         """Records an event before it returns the files, so that the log has a record of every copy of the CA."""
         backend = self._backend
         name = await self._admitted()

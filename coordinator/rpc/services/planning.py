@@ -140,7 +140,7 @@ def _explain(inputs: _Inputs, record: WorkloadRecord, replica: Replica | None) -
     return answer
 
 
-def _volume_puts(state: State, planned: Sequence[Any]) -> list[Command]:
+def _volume_puts(state: State, planned: Sequence[pb.PlannedVolume]) -> list[Command]:
     """Raises InvalidArgument."""
     if len(planned) > BATCH_MAX:
         what = f"{len(planned)} volumes in one call; at most {BATCH_MAX}"

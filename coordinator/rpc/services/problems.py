@@ -40,7 +40,7 @@ class FactReader:
         decide: Callable[[Facts], T],
         sources: Sequence[Source],
         namespace: str | None,
-        coordinators: Sequence[Any],
+        coordinators: Sequence[control_pb2.GetStatusResponse],
         context: Any,
     ) -> T:
         """`namespace` None: every one that the caller may see."""
@@ -49,7 +49,7 @@ class FactReader:
             found = {source.field: await self._read(source, namespace, context) for source in sources}
             return await work_pool.run(share, decide, Facts(self._backend.clock.now_ms(), coordinators, **found))
 
-    async def statuses(self, context: Any) -> list[Any]:
+    async def statuses(self, context: Any) -> list[control_pb2.GetStatusResponse]:
         own = await self._handler("GetStatus")(control_pb2.GetStatusRequest(omit_state_hash=True), context)
         return [own, *await self._backend.peer_statuses()]
 

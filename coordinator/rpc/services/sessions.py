@@ -7,7 +7,7 @@ import contextlib
 from collections import Counter as Count
 from collections.abc import Awaitable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import structlog
 
@@ -34,6 +34,9 @@ from cloudless.coordinator.volumes.core.tasks import tasks_of
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, Unavailable
 from cloudless.identity.spiffe import NODE, SpiffeId
 
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.http2.call import ServerCall
+
 log = structlog.get_logger(__name__)
 
 
@@ -58,7 +61,9 @@ class Sessions:
             at_once=backend.config.session.image_transfers_at_once,
         )
 
-    async def Connect(self, stream: GrpcMessageStream[pb.ConnectResponse, pb.ConnectRequest], context: Any) -> None:
+    async def Connect(
+        self, stream: GrpcMessageStream[pb.ConnectResponse, pb.ConnectRequest], context: ServerCall
+    ) -> None:
         caller = current().caller
         await self._backend.hub.serve(
             caller.name, stream, address=context.peer(), is_other=lambda node: is_superseded(caller, node)

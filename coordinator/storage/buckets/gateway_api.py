@@ -116,11 +116,11 @@ class S3Gateway:
         backend = self._backend
         return grants.grant_of(backend.state, current().caller.name, access_key_id, now_ms=backend.clock.now_ms())
 
-    def _authorize(self, access: Any, *, write: bool) -> Bucket:
+    def _authorize(self, access: pb.BucketAccess, *, write: bool) -> Bucket:
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         return grants.authorize(state, current().caller.name, access, write=write, now_ms=now_ms)
 
-    async def _grant_for_change(self, access: Any) -> Grant:
+    async def _grant_for_change(self, access: pb.BucketAccess) -> Grant:
         await self._backend.store.read_barrier()
         grant = self._grant(access.access_key_id)
         if access.access_key_id.startswith(grants.INTERNAL_KEY_PREFIX):

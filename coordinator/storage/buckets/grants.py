@@ -14,7 +14,7 @@ An unknown key is NotFound, not Unauthenticated: the caller is the node, whose o
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.buckets import keys, published
@@ -38,6 +38,9 @@ from cloudless.resources.bucket import public
 from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
 from cloudless.resources.bucket.snapshots import RESTORING
 from cloudless.resources.ingress.buckets import S3, SITE
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import s3_gateway_pb2
 
 INTERNAL_KEY_PREFIX: Final = "CLI-"  # followed by the bucket's name
 _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
@@ -186,7 +189,7 @@ def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant |
     return Grant(key.namespace, key.bucket, key.read_only, key.owner)
 
 
-def authorize(state: State, node_id: str, access: Any, *, write: bool, now_ms: int) -> Bucket:
+def authorize(state: State, node_id: str, access: s3_gateway_pb2.BucketAccess, *, write: bool, now_ms: int) -> Bucket:
     """The bucket of a `BucketAccess` message. Raises NotFound (InvalidAccessKeyId, NoSuchBucket), PermissionDenied
     (AccessDenied), FailedPrecondition (StaleBucket, ServiceUnavailable). Without a key, the caller must also check
     each object."""

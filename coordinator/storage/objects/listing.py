@@ -91,7 +91,12 @@ def _rank_behind(view: View, bucket: Bucket, key: bytes, version_id: str) -> int
 
 
 def _entries(
-    view: View, statement: str, bucket_uid: int, request: Any, after: Position, lowest: Any
+    view: View,
+    statement: str,
+    bucket_uid: int,
+    request: pb.ListObjectsRequest | pb.ListUploadsRequest,
+    after: Position,
+    lowest: Any,
 ) -> Iterator[Row | bytes]:
     """The rows and common prefixes behind `after`. `lowest` is below every position within a key."""
     prefix, delimiter = request.prefix.encode(), request.delimiter.encode()

@@ -15,7 +15,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.stakes import node_reports
 from cloudless.coordinator.volumes.core import unmanaged
 from cloudless.coordinator.volumes.core.at_stake import NodeReports
-from cloudless.core.model import Role
+from cloudless.core.model import Replica, Role
 
 DATA_MAX: Final = 2000
 REPLICAS_MAX: Final = 500  # that the nodes are asked about
@@ -39,7 +39,7 @@ class UnmanagedData(BaseHandlers):
         return pb.ListUnmanagedDataResponse(data=[to_proto(each, pb.UnmanagedData) for each in shown[:DATA_MAX]])
 
 
-async def _reports(backend: Backend, replicas: list[Any]) -> NodeReports:
+async def _reports(backend: Backend, replicas: list[Replica]) -> NodeReports:
     now_ms = backend.clock.monotonic_ms()
     expires_at_ms, reports = _answers.get(backend.hub, (0, NodeReports()))
     if replicas and now_ms >= expires_at_ms:

@@ -60,7 +60,7 @@ async def data_of(channel: Channel) -> AsyncIterator[bytes]:
                 await channel.send(session_pb2.ChannelResponse(received_bytes=total))
 
 
-def _note_snapshot(request: Any) -> None:
+def _note_snapshot(request: pb.ListSnapshotFilesRequest | pb.ReadSnapshotPathRequest) -> None:
     note_for_audit(namespace=namespace_or_default(request.namespace), resource=f"volumesnapshot/{request.name[:254]}")
 
 
@@ -93,7 +93,9 @@ class SnapshotFiles(BaseHandlers):
             async for data in pieces:
                 yield pb.ReadSnapshotPathResponse(data=data)
 
-    async def _read(self, request: Any, asked: pb.SnapshotFilesOpen) -> AsyncGenerator[bytes, None]:
+    async def _read(
+        self, request: pb.ListSnapshotFilesRequest | pb.ReadSnapshotPathRequest, asked: pb.SnapshotFilesOpen
+    ) -> AsyncGenerator[bytes, None]:
         if len(request.path.encode()) > PATH_BYTES_MAX or "\0" in request.path:
             raise InvalidArgument(f"a path may have {PATH_BYTES_MAX} bytes, and no NUL", reason="BadPath")
         backend, namespace, name = self._backend, namespace_or_default(request.namespace), request.name[:254]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import task_pb2 as pb
@@ -31,6 +31,9 @@ from cloudless.workflow.engine.model.run import Failure, Run, Token
 from cloudless.workflow.engine.payloads.masking import Mask, mask_of
 from cloudless.workflow.engine.tokens.sensors import NOT_READY
 from cloudless.workflow.engine.values import json_values
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.http2.call import ServerCall
 
 LEASE_MS: Final = 30_000
 LEASE_MS_MAX: Final = 7 * 86_400_000
@@ -185,7 +188,7 @@ class WorkerService:
     def __init__(self, backend: Backend) -> None:
         self._engine = engine_of(backend)
 
-    async def PollTasks(self, request: pb.PollTasksRequest, context: Any) -> pb.PollTasksResponse:
+    async def PollTasks(self, request: pb.PollTasksRequest, context: ServerCall) -> pb.PollTasksResponse:
         poll, remaining_s = _poll(request, namespace_or_default(request.namespace)), context.time_remaining()
         wait_s = in_range(request.wait_ms, "wait_ms", WAIT_MS_MAX) / 1000
         wait_s = min(wait_s, _WAIT_WITHOUT_DEADLINE_S if remaining_s is None else max(0, remaining_s - _ANSWER_S))

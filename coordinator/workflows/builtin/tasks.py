@@ -107,7 +107,7 @@ class BuiltinTasks:
                 AI_TOKENS.labels(current().caller.claims, kind).inc(_within(count, 0, _TOKENS_MAX))
         return pb.SettleBuiltinTaskResponse()
 
-    async def _send(self, attempt: Any, event: events.Event) -> str:
+    async def _send(self, attempt: task_pb2.TaskAttempt, event: events.Event) -> str:
         """Returns the type of the task."""
         namespace = current().caller.claims
 
@@ -148,7 +148,7 @@ def secrets_of(work: Work) -> dict[str, str]:
     return {name.removeprefix(prefix): value for name, value in work.headers.items() if name.startswith(prefix)}
 
 
-def _task(graph: Graph, run: Run, attempt: Any) -> tuple[Token, Work]:
+def _task(graph: Graph, run: Run, attempt: task_pb2.TaskAttempt) -> tuple[Token, Work]:
     """The key distinguishes the task from one that reuses its numbers after a restore."""
     token = run.tokens.get(attempt.token)
     work = None if token is None else graph.nodes[token.node].work

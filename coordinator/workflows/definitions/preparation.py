@@ -90,7 +90,9 @@ def _refuse_size(size: int) -> None:
         )
 
 
-def _compiled(request: Any, before: bytes) -> tuple[PutWorkflow, WorkflowSpec, graph.Definition, tuple[str, ...]]:
+def _compiled(
+    request: workflow_pb2.PutWorkflowRequest, before: bytes
+) -> tuple[PutWorkflow, WorkflowSpec, graph.Definition, tuple[str, ...]]:
     """`before`: the stored spec, if the request has a process."""
     from cloudless.resources.workflow.compiler import compile_workflow  # a fabric without workflows never loads it
 

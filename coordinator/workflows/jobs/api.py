@@ -65,7 +65,7 @@ class StepJobs(BaseHandlers):
         require_begun(self._backend.state, replica)
         return replica, step
 
-    async def _node(self, request: Any) -> str:
+    async def _node(self, request: pb.GetStepInputRequest | pb.ReportStepResultRequest | pb.SaveStepLogsRequest) -> str:
         """The caller, once this coordinator knows of its replica: a node takes NotFound as final."""
         node_id, replica = current().caller.name, self._backend.state.replicas.get(request.replica_id)
         if replica is None or replica.node_id != node_id:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.step_job_pb2 import GetStepLogsResponse
@@ -29,6 +29,9 @@ from cloudless.workflow.engine.model.graph import Executor
 from cloudless.workflow.engine.model.history import Type
 from cloudless.workflow.engine.model.run import Status
 from cloudless.workflow.engine.payloads.redaction import LogRedactor
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import step_job_pb2
 
 _POLL_S: Final = 0.25
 _LATEST: Final = (
@@ -58,7 +61,7 @@ class _Stored(NamedTuple):
     replica_id: str
 
 
-async def step_logs(backend: Backend, request: Any) -> AsyncIterator[GetStepLogsResponse]:
+async def step_logs(backend: Backend, request: step_job_pb2.GetStepLogsRequest) -> AsyncIterator[GetStepLogsResponse]:
     """`request` is a GetStepLogsRequest. Raises NotFound (RunNotFound, StepNotFound, AttemptNotFound,
     ContainerNotFound), FailedPrecondition (NotAJobStep)."""
     if min(request.token, request.attempt, request.tail_lines) < 0 or not (request.step or request.token):
@@ -77,7 +80,7 @@ async def step_logs(backend: Backend, request: Any) -> AsyncIterator[GetStepLogs
         yield GetStepLogsResponse(data=rest, token=attempt.token, attempt=attempt.number)
 
 
-def _find(view: View, request: Any) -> _Attempt:
+def _find(view: View, request: step_job_pb2.GetStepLogsRequest) -> _Attempt:
     namespace, row = namespace_or_default(request.namespace), view.get(tables.RUNS, (request.run,))
     run = StoredRun(*row) if row else None
     version = view.get(tables.VERSIONS, (run.version,)) if run else None
@@ -101,7 +104,9 @@ def _find(view: View, request: Any) -> _Attempt:
     return _Attempt(namespace, run.id, token, number, job, graph.definition.redact, executor is Executor.BATCH)
 
 
-async def _pieces(backend: Backend, attempt: _Attempt, request: Any) -> AsyncGenerator[bytes | str, None]:
+async def _pieces(
+    backend: Backend, attempt: _Attempt, request: step_job_pb2.GetStepLogsRequest
+) -> AsyncGenerator[bytes | str, None]:
     """Data, and notes for the user."""
     told = ""
     while True:
@@ -173,7 +178,9 @@ def _stored(view: View, attempt: _Attempt, container: str) -> _Stored | None:
     return found
 
 
-async def _finished(backend: Backend, attempt: _Attempt, log: _Stored, request: Any) -> AsyncIterator[bytes | str]:
+async def _finished(
+    backend: Backend, attempt: _Attempt, log: _Stored, request: step_job_pb2.GetStepLogsRequest
+) -> AsyncIterator[bytes | str]:
     lines = log.tail.splitlines(keepends=True)
     if log.omitted_bytes and not 0 < request.tail_lines < len(lines):
         sent = False
@@ -193,7 +200,7 @@ async def _finished(backend: Backend, attempt: _Attempt, log: _Stored, request: 
 
 
 async def _from_node(
-    backend: Backend, node_id: str, replica_id: str, namespace: str, request: Any
+    backend: Backend, node_id: str, replica_id: str, namespace: str, request: step_job_pb2.GetStepLogsRequest
 ) -> AsyncIterator[bytes]:
     asked = session_pb2.LogsOpen(
         replica_id=replica_id,

@@ -6,7 +6,7 @@ import bisect
 import heapq
 import itertools
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import asdict, replace
 
@@ -49,6 +49,9 @@ from cloudless.observe import tracing
 from cloudless.workflow.engine.payloads import inputs
 from cloudless.workflow.engine.values import json_values, schemas
 
+if TYPE_CHECKING:
+    from google.protobuf import message
+
 _DATASETS_BYTES_MAX: Final = 2 * 2**20  # in one response
 
 
@@ -65,14 +68,16 @@ class Triggers:
         note_for_audit(resource=f"workflow/{version.name}")
         return version
 
-    async def _version_for_write(self, request: Any) -> WorkflowVersion:
+    async def _version_for_write(self, request: message.Message) -> WorkflowVersion:
         await self._backend.store.read_barrier()
         return await self._version(request)
 
     async def GetTriggers(self, request: pb.GetTriggersRequest, context: Any) -> pb.GetTriggersResponse:
         return pb.GetTriggersResponse(triggers=await self._triggers(request))
 
-    async def _triggers(self, request: Any) -> pb.WorkflowTriggers:
+    async def _triggers(
+        self, request: pb.GetTriggersRequest | pb.PauseWorkflowRequest | pb.ResumeWorkflowRequest
+    ) -> pb.WorkflowTriggers:
         return triggers_of(self._backend, await self._version(request))
 
     async def ListPipelines(self, request: pb.ListPipelinesRequest, context: Any) -> pb.ListPipelinesResponse:
@@ -272,7 +277,10 @@ class Datasets:
     def __init__(self, backend: Backend) -> None:
         self._backend, self._engine = backend, engine_of(backend)
 
-    async def _lineage(self, request: Any) -> lineage.Lineage:
+    async def _lineage(
+        self,
+        request: lineage_pb2.GetDatasetHistoryRequest | lineage_pb2.GetLineageRequest | lineage_pb2.ListDatasetsRequest,
+    ) -> lineage.Lineage:
         await self._engine.index.settle()
         return lineage.Lineage(self._backend.state, loop.catalog_of(self._engine), partial(callers.lists, request))
 
@@ -288,7 +296,9 @@ class Datasets:
             datasets=page, next_page_token=token, now_ms=self._engine.store.now_ms()
         )
 
-    async def _lineage_of_dataset(self, request: Any) -> lineage.Lineage:
+    async def _lineage_of_dataset(
+        self, request: lineage_pb2.GetDatasetHistoryRequest | lineage_pb2.GetLineageRequest
+    ) -> lineage.Lineage:
         known, name = await self._lineage(request), required(request.dataset, "dataset")
         if not known.knows(name):
             raise NotFound(

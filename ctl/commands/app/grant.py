@@ -128,7 +128,7 @@ def _stored(app: App, name: str) -> tuple[Any, dict[str, NodeGrant]]:
     return stored, {each.node: from_proto(each, NodeGrant) for each in stored.spec.nodes}
 
 
-def _put(app: App, stored: Any, entries: Iterable[NodeGrant]) -> hostgrant_pb2.PutHostGrantResponse:
+def _put(app: App, stored: hostgrant_pb2.HostGrant, entries: Iterable[NodeGrant]) -> hostgrant_pb2.PutHostGrantResponse:
     from cloudless.api.v1.convert import to_proto
 
     spec = hostgrant_pb2.HostGrantSpec(nodes=[to_proto(each, types_pb2.NodeGrant) for each in entries])
@@ -136,7 +136,7 @@ def _put(app: App, stored: Any, entries: Iterable[NodeGrant]) -> hostgrant_pb2.P
     return rpc.PutHostGrant(app.client, request)
 
 
-def _device(app: App, name: str) -> Any:
+def _device(app: App, name: str) -> types_pb2.DeviceInfo:
     """Raises NotFound. Other commands accept the start of a name, which here could mean the wrong machine."""
     node = rpc.GetNode(app.client, control_pb2.GetNodeRequest(id=name)).node.node
     if node.id != name:

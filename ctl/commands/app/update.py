@@ -86,7 +86,7 @@ def update(
         note_protection(app, STUB.get(app, app.namespace, name))
 
 
-def _report_check(app: App, name: str, state: Any, format: str) -> None:
+def _report_check(app: App, name: str, state: pb.AppUpdateState, format: str) -> None:
     if format != "table":
         formats.print_data(app, format, formats.plain(state))
     elif state.available:

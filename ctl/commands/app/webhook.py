@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import ingress_pb2
@@ -62,12 +61,12 @@ def _ingress(name: str) -> str:
     return f"{name}-git-webhook"
 
 
-def _stored(app: App, name: str) -> Any:
+def _stored(app: App, name: str) -> ingress_pb2.Ingress | None:
     with suppress(NotFound):
         request = ingress_pb2.GetIngressRequest(namespace=app.namespace, name=_ingress(name))
         return rpc.GetIngress(app.client, request).ingress
     return None
 
 
-def _is_own(ingress: Any, name: str) -> bool:
+def _is_own(ingress: ingress_pb2.Ingress, name: str) -> bool:
     return bool(ingress.spec.git_webhook and ingress.metadata.labels.get(GIT_OF) == name)

@@ -124,7 +124,7 @@ def forget_lost_objects(app: App, name: str, *, taken_at_ms: int, gateway: str) 
                 raise FailedPrecondition(f"cannot replace {error['Key']!r}: {error['Message']}", reason="BucketInUse")
 
 
-def omissions(saved: Any, bucket: bucket_pb2.Bucket) -> Iterator[str]:
+def omissions(saved: bucket_pb2.BucketSpec, bucket: bucket_pb2.Bucket) -> Iterator[str]:
     """Warnings about what the restored bucket lacks. The settings of an existing bucket are not overwritten: the saved
     ones could make it public, or expire its objects."""
     name, namespace = bucket.metadata.name, bucket.metadata.namespace
@@ -153,7 +153,7 @@ def refuse_incomplete(app: App, listed: Sequence[Listed], verb: str) -> None:
         )
 
 
-def _prepare(app: App, name: str, saved: Any, snapshot_id: str) -> None:
+def _prepare(app: App, name: str, saved: bucket_pb2.BucketSpec, snapshot_id: str) -> None:
     """A new bucket gets the saved settings, except the schedule: its secret may not exist here."""
     try:
         bucket = STUB.get(app, app.namespace, name)

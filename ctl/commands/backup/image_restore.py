@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import tempfile
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.backups.repository import image_copies, tar_export
 from cloudless.backups.repository.catalog import Stored
@@ -15,6 +15,9 @@ from cloudless.ctl.app import App
 from cloudless.ctl.commands.image.source import ImageSource
 from cloudless.ctl.commands.image.transfer import lister, ready_nodes, send
 from cloudless.errors import CloudlessError, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import session_pb2
 
 
 def restore(app: App, found: Sequence[Stored], references: Sequence[str]) -> list[str]:
@@ -42,7 +45,7 @@ def restore(app: App, found: Sequence[Stored], references: Sequence[str]) -> lis
     return missing
 
 
-def absent_images(references: Sequence[str], images: Sequence[Any]) -> list[str]:
+def absent_images(references: Sequence[str], images: Sequence[session_pb2.ImageInfo]) -> list[str]:
     """The references that name none of these ImageInfo messages."""
     known = {text for each in images for text in (_identity(each.reference), each.digest)}
     return [each for each in references if _identity(each) not in known]

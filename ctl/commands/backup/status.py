@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import zip_longest
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -70,7 +70,7 @@ def _show(app: App, answer: pb.GetBackupStatusResponse) -> None:
         app.print_lines(("", *map(table.safe, notes)))
 
 
-def _title(data: Any) -> str:
+def _title(data: pb.DataLoss | pb.ProtectedData) -> str:
     return f"{data.kind} {data.namespace}/{data.name}" if data.name else str(data.kind)
 
 

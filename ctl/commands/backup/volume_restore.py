@@ -94,7 +94,7 @@ class VolumeRestore:
         self._forget()
         return self._unpinned(volume, asked=self.wanted.spec.node if self.wanted else node)
 
-    def _unpinned(self, volume: Any, *, asked: str) -> Any:
+    def _unpinned(self, volume: volume_pb2.PersistentVolume, *, asked: str) -> volume_pb2.PersistentVolume:
         """`_create` has named a node only to begin at once. A volume that keeps one would get no default standby."""
         if asked or volume.spec.source.snapshot != self.record or not volume.spec.node or volume.spec.disk:
             return volume
@@ -116,7 +116,7 @@ class VolumeRestore:
         except NotFound:
             return False
 
-    def _external(self, size_bytes: int) -> Any:
+    def _external(self, size_bytes: int) -> pb.ExternalSnapshot:
         stored, location = self.stored, self.at.location
         data_bytes, files = stored.about.size_bytes, stored.about.files
         if not stored.described:
@@ -150,7 +150,7 @@ class VolumeRestore:
             include_deleted=self.include_deleted,
         )
 
-    def _import(self, external: Any) -> None:
+    def _import(self, external: pb.ExternalSnapshot) -> None:
         app, data = self.app, credentials(self.at)
         metadata = spec_pb2.Metadata(name=self.record, namespace=app.namespace)
         request = pb.ImportVolumeSnapshotRequest(metadata=metadata, snapshot=external, credentials=data)
@@ -174,7 +174,7 @@ class VolumeRestore:
         request.spec.size_bytes = size_bytes or request.spec.size_bytes
         rpc.PutVolume(app.client, request)
 
-    def _replace(self, node: str) -> Any:
+    def _replace(self, node: str) -> volume_pb2.PersistentVolume:
         request = volumesnapshot_pb2.TransferVolumeRequest(
             namespace=self.app.namespace,
             name=self.name,

@@ -90,7 +90,7 @@ class ServiceLogs:
             self._app.note(f"warning: the log of the stopped replica {reader.replica.id} is not available")
         return plain.failures(self._app, readers[:existing], single=False)
 
-    def _removed(self, services: Sequence[Service]) -> Iterator[tuple[Service, int, Any]]:
+    def _removed(self, services: Sequence[Service]) -> Iterator[tuple[Service, int, types_pb2.Replica]]:
         """The last replicas of stopped services. Only events name them, and their nodes keep their logs for a while."""
         stopped = [each for each in services if each.workload.stopped_by]
         request = control_pb2.ListEventsRequest(namespace=self._app.namespace, type_prefix="replica.stopped")
@@ -136,7 +136,7 @@ class ServiceLogs:
             each.stop()
         return code
 
-    def _containers(self, replicas: Sequence[types_pb2.Replica]) -> Iterator[tuple[Service, int, Any]]:
+    def _containers(self, replicas: Sequence[types_pb2.Replica]) -> Iterator[tuple[Service, int, types_pb2.Replica]]:
         """Those that have a log, each with its number in its service."""
         for service in self.services:
             own = ordered([each for each in replicas if each.workload == service.key[1]])
@@ -147,7 +147,7 @@ class ServiceLogs:
                 if self.index in (0, number) and any(ran):
                     yield service, number, replica
 
-    def _exited(self, workloads: Sequence[Any], replicas: Sequence[Any]) -> dict[str, int]:
+    def _exited(self, workloads: Sequence[Any], replicas: Sequence[types_pb2.Replica]) -> dict[str, int]:
         found, by_name = {}, {each.metadata.name: each for each in workloads if not each.deleting}
         for service in self.services:
             workload = by_name.get(service.key[1])

@@ -22,6 +22,7 @@ from cloudless.errors import NotFound
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
     from cloudless.manifest import Parsed, Problem, Source
     from cloudless.manifest.compose_model import ComposeModel
 
@@ -146,7 +147,7 @@ class Project:
         self.names.learn(kind, found)
         return found
 
-    def all_replicas(self) -> list[Any]:
+    def all_replicas(self) -> list[types_pb2.Replica]:
         return REPLICA.items(self._app, Query(self.key[0], selector=f"{COMPOSE_PROJECT}={label_value(self.name)}"))[0]
 
     def deployed(self) -> list[Service]:
@@ -187,7 +188,7 @@ class Project:
         remedy = f"start it: cloudlessctl compose up -d {name}"
         raise NotFound(f"the service {name!r} is not running", reason="ServiceNotRunning", remedy=remedy)
 
-    def replicas(self, service: Service) -> list[Any]:
+    def replicas(self, service: Service) -> list[types_pb2.Replica]:
         """Oldest first, or by ordinal. Compose's `--index` counts them from 1."""
         return ordered(list_replicas(self._app, namespace=service.key[0], workload=service.key[1]))
 
@@ -196,7 +197,7 @@ def _is_service(workload: Any) -> bool:
     return COMPOSE_SERVICE in workload.metadata.labels and not compose_apps.is_one_off(workload)
 
 
-def ordered(replicas: Sequence[Any]) -> list[Any]:
+def ordered(replicas: Sequence[types_pb2.Replica]) -> list[types_pb2.Replica]:
     return sorted(replicas, key=lambda each: (each.stopping, each.ordinal, each.created_at_ms, each.id))
 
 

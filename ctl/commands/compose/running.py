@@ -31,6 +31,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
+    from cloudless.manifest.documents import Manifest
 
 _TIMEOUT_MS: Final = 30 * 60_000
 
@@ -107,7 +108,7 @@ def _words(entrypoint: str | None, *, has_program: bool) -> list[str] | None:
     return words
 
 
-def _deploy(app: App, project: Project, name: str, *, with_dependencies: bool, build: bool) -> Any:
+def _deploy(app: App, project: Project, name: str, *, with_dependencies: bool, build: bool) -> Manifest:
     """Applies and starts what the service needs, but not the service. Returns its manifest."""
     read = project.render([name], consequence=NOTHING)
     (own,) = chosen_workloads(read, [name], with_dependencies=False)
@@ -135,7 +136,7 @@ def _without(read: Parsed, service: str) -> Parsed:
     return only(read, kept)
 
 
-def _with_placeholder(read: Parsed, service: Any) -> Parsed:
+def _with_placeholder(read: Parsed, service: Manifest) -> Parsed:
     """A service that is not deployed gets no replica and no port, but its Service, which defines its networks."""
     idle = replace(service.spec, type=WorkloadType.SERVICE, replicas=0, completion=None, depends_on=())
 

@@ -37,7 +37,7 @@ class Watch:
         self._app, self.names = app, names
         self._blocked_since_ms: dict[str, int] = {}
 
-    def pending(self, workloads: Sequence[Any], replicas: Sequence[Any]) -> list[str]:
+    def pending(self, workloads: Sequence[Any], replicas: Sequence[types_pb2.Replica]) -> list[str]:
         """Describes each workload that has not started. Raises CloudlessError if one will not start by itself."""
         by_name, now_ms = {each.metadata.name: each for each in workloads}, self._app.clock.monotonic_ms()
         lines, blocked = [], {}
@@ -119,7 +119,7 @@ def check_health(app: App, workload: types_pb2.Workload) -> None:
             )
 
 
-def has_started(workload: types_pb2.Workload, replicas: Sequence[Any]) -> bool:
+def has_started(workload: types_pb2.Workload, replicas: Sequence[types_pb2.Replica]) -> bool:
     stopped = {c.name for each in replicas for c in each.status.containers if c.reason == STOPPED_BY_USER}
     if stopped - {each.name for each in workload.stopped_containers}:
         return False
@@ -144,7 +144,7 @@ def _see_logs(workload: Any) -> str:
 
 
 def _obstacle(
-    workload: types_pb2.Workload, waiting: Sequence[types_pb2.Replica], workloads: Mapping[str, Any]
+    workload: types_pb2.Workload, waiting: Sequence[types_pb2.Replica], workloads: Mapping[str, types_pb2.Workload]
 ) -> CloudlessError | None:
     cannot, name = f"the service {service_of(workload)} cannot start", workload.metadata.name
     for replica in waiting:

@@ -156,7 +156,9 @@ def stop_services(app: App, services: Sequence[Service], *, grace_ms: int = 0, e
     waiting.stopped(app, workloads, timeout_ms=graces_ms + _STOP_MARGIN_MS, done=_report(app, "stopped"))
 
 
-def _start(app: App, project: Project, services: Sequence[Service], request: Any, word: str) -> None:
+def _start(
+    app: App, project: Project, services: Sequence[Service], request: control_pb2.StartWorkloadsRequest, word: str
+) -> None:
     from cloudless.ctl.commands.compose import started
 
     before = {each.key[1]: each.workload.revision for each in services}

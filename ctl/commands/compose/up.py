@@ -39,6 +39,7 @@ from cloudless.wording import listed
 if TYPE_CHECKING:
     from cloudless.api.v1 import app_pb2
     from cloudless.manifest import Parsed, Source
+    from cloudless.resources.document import Document
 
 _TIMEOUT_S: Final = 1800  # a large image on a slow link
 _flag = partial(typer.Option, show_default=False)
@@ -217,7 +218,7 @@ def _note_routes_that_are_down(app: App, project: Project) -> None:
         app.note(f"note: {safe(address)} gets no answer, because its service is down; {remedy}")
 
 
-def _named_among(configs: Sequence[Any], names: Sequence[str]) -> list[Any]:
+def _named_among(configs: Sequence[Document], names: Sequence[str]) -> list[Any]:
     return [each for each in configs if not names or compose_apps.service_of(each) in map(label_value, names)]
 
 
@@ -240,7 +241,7 @@ def _scaled(project: Project, texts: Sequence[str]) -> list[Source]:
 
 
 def restricted(
-    read: Parsed, workloads: Collection[str], *, deployed: Collection[str], configs: Sequence[Any] = ()
+    read: Parsed, workloads: Collection[str], *, deployed: Collection[str], configs: Sequence[Document] = ()
 ) -> Parsed:
     """With --no-deps, a service must not wait for one that does not exist."""
     documents = {(each.kind.name, each.metadata.name): each for each in read.documents}

@@ -399,11 +399,11 @@ class _Uploads:
                     pending.append(key)
 
 
-def _is_external(volume: Any | None) -> bool:
+def _is_external(volume: volume_pb2.PersistentVolume | None) -> bool:
     return volume is not None and bool(location(volume))
 
 
-def _was_used(volume: Any | None) -> bool:
+def _was_used(volume: volume_pb2.PersistentVolume | None) -> bool:
     if volume is None:
         return False
     return bool(volume.status.epoch or volume.spec.HasField("source") or phase(volume) in ("Unclaimed", "Lost"))

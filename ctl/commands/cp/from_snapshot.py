@@ -35,7 +35,7 @@ class _Reading:
         finally:
             cancel()
 
-    def receive(self, sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> Any:
+    def receive(self, sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> session_pb2.CopyReport:
         for data in self.pieces():
             sink(data)
             on_bytes(len(data))

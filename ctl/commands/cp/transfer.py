@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.aio.flow import Receipts, Window
 from cloudless.api import rpc
@@ -30,6 +30,9 @@ from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.volume.resource import VOLUME
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.host import portable
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import session_pb2
 
 FRAME_BYTES: Final = 256 * 1024
 STREAM: Final = "-"
@@ -172,7 +175,7 @@ def is_empty(app: App, namespace: str, volume: str) -> bool:
     raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
 
 
-def _answers(app: App, start: Any) -> Generator[Any, None, None]:
+def _answers(app: App, start: control_pb2.CopyStart) -> Generator[Any, None, None]:
     """Yields the responses to a download, without acknowledging them."""
     outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
     outgoing.put(control_pb2.CopyRequest(start=start))
@@ -184,7 +187,9 @@ def _answers(app: App, start: Any) -> Generator[Any, None, None]:
         cancel()
 
 
-def _start(app: App, place: Place, container: str, namespace: str, *, upload: bool, contents: bool) -> Any:
+def _start(
+    app: App, place: Place, container: str, namespace: str, *, upload: bool, contents: bool
+) -> control_pb2.CopyStart:
     word, path = place
     start = control_pb2.CopyStart(container=container, path=path, upload=upload, contents=contents)
     if name := volume_name(word):
@@ -205,7 +210,7 @@ class CopyCall:
     _app: App
     _start: Any
 
-    def send(self, pieces: Iterator[bytes], on_bytes: Callable[[int], None]) -> Any:
+    def send(self, pieces: Iterator[bytes], on_bytes: Callable[[int], None]) -> session_pb2.CopyReport:
         """Uploads the pieces and returns the node's report. `on_bytes` is called with each count of acknowledged bytes.
         Errors from packing are raised here."""
         over, failure, reading = threading.Event(), queue.SimpleQueue[BaseException](), threading.Lock()
@@ -287,7 +292,7 @@ class CopyCall:
             cancel()
         return self._required(report if whole else None)
 
-    def _required(self, report: Any) -> Any:
+    def _required(self, report: session_pb2.CopyReport | None) -> session_pb2.CopyReport:
         if report is None:
             raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
         return report

@@ -16,6 +16,8 @@ from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from cloudless.api.v1 import control_pb2
 
 EVENTS_KEPT: Final = 1_000
@@ -23,7 +25,7 @@ EVENTS_KEPT: Final = 1_000
 Key = tuple[str, str]  # namespace (empty where names are unique without it), name
 
 
-def key_of(resource: Resource, item: Any) -> Key:
+def key_of(resource: Resource, item: Message | None) -> Key:
     return resource.namespace(item) if resource is WORKLOAD else "", resource.name(item)
 
 

@@ -28,7 +28,7 @@ def text(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> st
     return sanitize("\n".join(_lines(app, resource, item, replicas)))
 
 
-def _lines(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> Iterator[str]:
+def _lines(app: App, resource: Resource, item: Any, replicas: Sequence[types_pb2.Replica]) -> Iterator[str]:
     if resource is WORKLOAD:
         now_ms, namespace, name = app.clock.now_ms(), item.metadata.namespace, item.metadata.name
         yield from _or_error(lambda: placement.lines(name, "", placement.ask(app, namespace, name)))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from rich.segment import Segment
 from rich.style import Style
@@ -20,6 +20,9 @@ from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.commands.dashboard.views import View
 from cloudless.ctl.output import table
 from cloudless.ctl.resources import TableContext
+
+if TYPE_CHECKING:
+    from google.protobuf import message
 
 _HEADER = Style(bold=True, dim=True)
 _CURSOR = Style(bold=True, reverse=True)
@@ -58,11 +61,18 @@ class Listing(ScrollView, can_focus=True):
         self._empty = ""
 
     @property
-    def selected(self) -> Any | None:
+    def selected(self) -> message.Message | None:
         return self._items[self._cursor] if self._items else None
 
     def show(
-        self, view: View, items: Sequence[Any], at: TableContext, *, words: Sequence[str], scoped: bool, empty: str
+        self,
+        view: View,
+        items: Sequence[message.Message],
+        at: TableContext,
+        *,
+        words: Sequence[str],
+        scoped: bool,
+        empty: str,
     ) -> None:
         """Shows the items whose cells contain all `words`; `!word` excludes. `scoped` means that all items are in one
         namespace. The selection follows its item. `empty` is shown if there are no rows."""
@@ -102,7 +112,7 @@ class Listing(ScrollView, can_focus=True):
             self.repainted += 1
             self.refresh()
 
-    def _cells(self, item: Any) -> list[str]:
+    def _cells(self, item: message.Message) -> list[str]:
         return [table.safe(field.cell(item, self._at)) for field in self._fields]
 
     def _visible(self) -> list[list[str]]:

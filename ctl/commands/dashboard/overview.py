@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
@@ -18,6 +18,9 @@ from cloudless.ctl.commands.dashboard.listing import Listing
 from cloudless.ctl.commands.dashboard.views import BY_KIND, NODES, VIEWS, View
 from cloudless.ctl.resources import Resource, TableContext
 from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 WIDE: Final = 76  # minimum terminal width for full tab names
 QUIT: Final = ("q", "q!", "quit", "exit")
@@ -91,7 +94,7 @@ class Overview(ActionScreen):
             listing.repaint(at)
         self._count(at)
 
-    def _is_here(self, view: View, item: Any) -> bool:
+    def _is_here(self, view: View, item: Message) -> bool:
         """Whether the item is in the selected namespace, or has none."""
         return not self._namespace or view.resource.namespace(item) in ("", self._namespace)
 

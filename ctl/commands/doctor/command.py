@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -31,6 +31,9 @@ from cloudless.identity.credentials import NEW_FOR_A_PERSON
 from cloudless.problems import coordinator_checks
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.coordinators import UNREACHABLE_STEP
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import ingress_pb2
 
 _ALL_SILENT_STEP: Final = (
     "start it or check the network; if every coordinator is lost, see `cloudlessctl backup restore-fabric --help`"
@@ -128,11 +131,11 @@ def _skews_ms(asked: list[StatusReply]) -> list[int]:
     return [reply.skew_ms for reply in asked if reply.status is not None]
 
 
-def _statuses(asked: list[StatusReply]) -> list[Any]:
+def _statuses(asked: list[StatusReply]) -> list[control_pb2.GetStatusResponse]:
     return [one.status for one in asked if one.status is not None]
 
 
-def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
+def _fabric(app: App, statuses: list[control_pb2.GetStatusResponse]) -> list[Finding]:
     """The facts are read here, not by `ListProblems`: this works without a leader and with older coordinators."""
     facts, unread = read_facts(app, statuses, None)
     failures = [
@@ -162,7 +165,7 @@ def _smoke_tests(app: App, only: str) -> list[Finding]:
     return found
 
 
-def _earlier_routes(app: App, ingresses: Sequence[Any]) -> list[Finding]:
+def _earlier_routes(app: App, ingresses: Sequence[ingress_pb2.Ingress]) -> list[Finding]:
     translated = (each for each in ingresses if COMPOSE_SERVICE in each.metadata.labels)
     if not (routes := [each for each in translated if not each.spec.HasField("proxy")]):
         return []
@@ -270,7 +273,7 @@ def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
     return [Finding(PROBLEM, "nodes' work", text, remedy)]
 
 
-def _versions(statuses: list[Any], found: list[Finding]) -> list[Finding]:
+def _versions(statuses: list[control_pb2.GetStatusResponse], found: list[Finding]) -> list[Finding]:
     """Checks the CLI's version, which the fabric does not know. `found` covers skew within the fabric."""
     if not statuses:
         return []

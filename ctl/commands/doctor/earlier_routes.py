@@ -7,7 +7,7 @@ source, which this release translates again.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
@@ -25,11 +25,14 @@ from cloudless.manifest import Parsed, parse
 from cloudless.resources.ingress.model import IngressSpec
 from cloudless.wording import listed
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import ingress_pb2
+
 _CHECK: Final = "exposure"
 _NAMED_MAX: Final = 5
 
 
-def findings(app: App, routes: Sequence[Any]) -> Iterator[Finding]:
+def findings(app: App, routes: Sequence[ingress_pb2.Ingress]) -> Iterator[Finding]:
     """`routes`: the ingresses of Compose projects that lack `spec.proxy`."""
     for namespace in sorted({each.metadata.namespace for each in routes}):
         projects: dict[str, list[Any]] = {}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.commands.doctor.offline_boot import offline_findings
 from cloudless.ctl.resources.ingress.resource import hosts, some
@@ -17,6 +17,9 @@ from cloudless.problems.rules.coordinators import size
 from cloudless.problems.rules.nodes import is_ready
 from cloudless.problems.unprotected import TURN_ON
 from cloudless.wording import counted, span
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import ingress_pb2
 
 FINDINGS_MAX: Final = 20  # per check of namespaced resources
 # Maps a problem's reason (coordinators) or kind (all others) to the finding's `check`. The default is the kind.
@@ -83,13 +86,13 @@ def _findings(check: str, problems: Sequence[Problem]) -> list[Finding]:
     return found
 
 
-def _misdirected(ingresses: Sequence[Any]) -> list[str]:
+def _misdirected(ingresses: Sequence[ingress_pb2.Ingress]) -> list[str]:
     """Checked in the CLI, because the result depends on this machine's DNS resolution."""
     named = dict.fromkeys(host for ingress in ingresses for host in hosts(ingress))
     return list(dns.misdirected(named, _addresses(ingresses)).values())
 
 
-def _addresses(ingresses: Sequence[Any]) -> list[str]:
+def _addresses(ingresses: Sequence[ingress_pb2.Ingress]) -> list[str]:
     return sorted({address for ingress in ingresses for address in ingress.status.addresses})
 
 

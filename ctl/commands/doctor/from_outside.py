@@ -6,9 +6,12 @@ import socket
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.findings import OK, WARNING, Finding
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import ingress_pb2
 
 OPEN, REFUSED, FILTERED = "open", "refused", "filtered"
 TIMEOUT_S: Final = 4.0
@@ -47,7 +50,7 @@ def how_to_open(addresses: Iterable[str]) -> str:
     return f"open {ports} in the machine's firewall and in that of its provider, or forward it in the router"
 
 
-def of_ingresses(ingresses: Sequence[Any]) -> Iterator[Finding]:
+def of_ingresses(ingresses: Sequence[ingress_pb2.Ingress]) -> Iterator[Finding]:
     public = [each.status for each in ingresses if not each.spec.private]
     listed = (address for each in public for address in (*each.addresses, *each.https_addresses))
     found = states(each for each in listed if is_for_others(each.rpartition(":")[0]))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import release_pb2
@@ -12,10 +12,13 @@ from cloudless.errors import CloudlessError
 from cloudless.findings import WARNING, Finding
 from cloudless.wording import listed
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
+
 _REMEDY: Final = "run `cloudlessctl upgrade` on the computer that has the release key"
 
 
-def findings(app: App, nodes: Sequence[Any]) -> Iterator[Finding]:
+def findings(app: App, nodes: Sequence[control_pb2.NodeView]) -> Iterator[Finding]:
     """`nodes` are NodeView messages."""
     try:
         releases = rpc.ListReleases(app.client, release_pb2.ListReleasesRequest())

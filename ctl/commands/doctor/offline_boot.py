@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.nodes import offline_boot
 from cloudless.ctl.resources.ingress.resource import some
 from cloudless.findings import OK, WARNING, Finding
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
+
 _CHECK: Final = "offline boot"
 _OPT_IN: Final = "sudo cloudless-agent owner set --keep-secrets sealed"
 
 
-def offline_findings(nodes: Sequence[Any]) -> Iterator[Finding]:
+def offline_findings(nodes: Sequence[control_pb2.NodeView]) -> Iterator[Finding]:
     """A node that fails to seal is a problem of that node, and is left out."""
     by_detail: dict[tuple[bool, str], list[str]] = {}
     for view in nodes:

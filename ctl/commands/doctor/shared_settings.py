@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Network
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError
 from cloudless.findings import WARNING, Finding
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 _REMEDY = "in /etc/cloudless/coordinator.yaml, then run `sudo systemctl restart cloudless-coordinator`"
 
@@ -23,7 +26,7 @@ def findings(app: App, statuses: Sequence[Any]) -> list[Finding]:
     return list(compare(statuses, nodes))
 
 
-def compare(statuses: Sequence[Any], nodes: Sequence[Any]) -> Iterator[Finding]:
+def compare(statuses: Sequence[control_pb2.GetStatusResponse], nodes: Sequence[types_pb2.Node]) -> Iterator[Finding]:
     told = {each.coordinator_id: each.shared_settings for each in statuses if each.shared_settings}
     for key in sorted({key for settings in told.values() for key in settings}):
         if len({settings.get(key, "") for settings in told.values()}) > 1:

@@ -200,7 +200,9 @@ def logs(
     return failures(app, readers, single=single and not several)
 
 
-def _access_logs(app: App, ingress: ingress_pb2.Ingress, request: Any, *, prefix: bool | None) -> int:
+def _access_logs(
+    app: App, ingress: ingress_pb2.Ingress, request: control_pb2.LogsRequest, *, prefix: bool | None
+) -> int:
     nodes, readers = [each.node for each in ingress.status.nodes], []
     if not nodes:
         remedy = f"cloudlessctl describe ingress {request.ingress}"
@@ -214,13 +216,13 @@ def _access_logs(app: App, ingress: ingress_pb2.Ingress, request: Any, *, prefix
     return failures(app, readers, single=len(nodes) == 1, noun="nodes")
 
 
-def request_of(replica: types_pb2.Replica, *, container: str, follow: bool, tail: int) -> Any:
+def request_of(replica: types_pb2.Replica, *, container: str, follow: bool, tail: int) -> control_pb2.LogsRequest:
     return control_pb2.LogsRequest(
         namespace=replica.namespace, replica_id=replica.id, container=container, follow=follow, tail_lines=tail
     )
 
 
-def _replicas(app: App, what: str, selector: str, *, all_replicas: bool) -> tuple[list[Any], bool]:
+def _replicas(app: App, what: str, selector: str, *, all_replicas: bool) -> tuple[list[types_pb2.Replica], bool]:
     """Returns the replicas, and whether a single one was named directly. An unknown replica is taken by its id, because
     its node may still have its log."""
     try:
@@ -252,8 +254,8 @@ class LogReader:
     def __init__(
         self,
         app: App,
-        replica: Any,
-        request: Any,
+        replica: types_pb2.Replica,
+        request: control_pb2.LogsRequest,
         *,
         prefix: str = "",
         note: Callable[[str], None] | None = None,

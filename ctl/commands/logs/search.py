@@ -82,7 +82,7 @@ class Search:
                 request.since_time_ms = max(request.since_time_ms, newest_ms - _OVERLAP_MS * bool(self.printed))
                 request.ClearField("tail_lines")
 
-    def _print(self, lines: Sequence[Any]) -> None:
+    def _print(self, lines: Sequence[pb.ReplicaLogLine]) -> None:
         self.printed.update(((each.replica_id, each.container), (each.time_ms, each.position)) for each in lines)
         if self.prefix is None and len(self.printed) > 1:
             self.prefix = True
@@ -90,7 +90,7 @@ class Search:
         sys.stdout.buffer.write(terminal.sanitize_lines(data) if sys.stdout.isatty() else data)
         sys.stdout.buffer.flush()
 
-    def _text(self, line: Any) -> str:
+    def _text(self, line: pb.ReplicaLogLine) -> str:
         label = f"[{line.replica_id}{f' {line.container}' * self.with_container}] " if self.prefix else ""
         return label + text_of(line, timestamps=self.timestamps)
 
@@ -99,7 +99,7 @@ def text_of(line: pb.ReplicaLogLine, *, timestamps: bool) -> str:
     return f"{f'{_stamp(line.time_ms)} ' if timestamps else ''}{line.text}\n"
 
 
-def _is_new(line: Any, printed: dict[tuple[str, str], tuple[int, int]]) -> bool:
+def _is_new(line: pb.ReplicaLogLine, printed: dict[tuple[str, str], tuple[int, int]]) -> bool:
     time_ms, position = printed.get((line.replica_id, line.container), (0, -1))
     return bool(
         line.time_ms > time_ms + _SAME_WITHIN_MS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.machine.ssh import Remote
@@ -13,6 +13,9 @@ from cloudless.ctl.commands.upgrade import supply, upload
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import FailedPrecondition
 from cloudless.release import building, metadata, parts
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import release_pb2
 
 _INSTALLED: Final = "/opt/cloudless/current"
 
@@ -82,7 +85,7 @@ class Installation:
                 self._app.note("uploading the release to the fabric")
                 upload.upload(self._app, directory, current=True)
 
-    def _of_fabric(self, current: Sequence[Any]) -> Any:
+    def _of_fabric(self, current: Sequence[release_pb2.Release]) -> release_pb2.Release | None:
         ending = metadata.bundle_name("VERSION", self.machine.architecture).partition("VERSION")[2]
         return next((each for each in current if any(file.name.endswith(ending) for file in each.files)), None)
 
@@ -98,7 +101,7 @@ class Installation:
     def _is_stored(self, release: metadata.Release) -> bool:
         return any(each.metadata.name == release.id for each in self._stored())
 
-    def _stored(self) -> list[Any]:
+    def _stored(self) -> list[release_pb2.Release]:
         return upload.current_releases(self._app, only_stored=True)
 
     def _directory(self, *, from_fabric: bool = False, only_node: bool = False) -> Path:
@@ -118,7 +121,7 @@ class Installation:
                 upload.upload(self._app, self._local, current=True)
         return self._local
 
-    def _improves_on(self, release: Any) -> bool:
+    def _improves_on(self, release: release_pb2.Release) -> bool:
         """Whether this computer can build the fabric's light release again, with the C extensions."""
         if not supply.is_light(release):
             return False

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, types_pb2
@@ -14,7 +14,7 @@ from cloudless.findings import PROBLEM, WARNING, Finding
 _PORTABLE: Final = (types_pb2.DEVICE_CLASS_LAPTOP, types_pb2.DEVICE_CLASS_PHONE)
 
 
-def findings(app: App, status: Any, machine: Survey, *, host: str) -> Iterator[Finding]:
+def findings(app: App, status: control_pb2.GetStatusResponse, machine: Survey, *, host: str) -> Iterator[Finding]:
     """`status` is a GetStatusResponse, and `machine` the one that is to get a coordinator."""
     voters = [view.coordinator.id for view in status.coordinators if view.role in ("leader", "voter")]
     if machine.coordinator_roots or not voters:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -29,6 +29,7 @@ from cloudless.findings import PROBLEM, Finding
 from cloudless.machine import machine_id
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
     from cloudless.ctl.client.client import Client
 
 _EVERYWHERE: Final = "0.0.0.0"  # noqa: S104
@@ -97,7 +98,7 @@ def run(app: App, target: Installation, *, name: str, advertise: Sequence[str], 
     return moved
 
 
-def source_of(status: Any, own_id: str, *, host: str) -> Any:
+def source_of(status: control_pb2.GetStatusResponse, own_id: str, *, host: str) -> types_pb2.Coordinator | None:
     """The Coordinator that must hand over to `own_id`, which is empty for a machine without one. None if that has
     happened. Raises FailedPrecondition if the fabric cannot move there."""
     members = {view.coordinator.id: view for view in status.coordinators if view.role}
@@ -128,11 +129,11 @@ def source_of(status: Any, own_id: str, *, host: str) -> Any:
     return next((view.coordinator for view in status.coordinators if view.asked and not view.role), None)
 
 
-def _status(client: Client) -> Any:
+def _status(client: Client) -> control_pb2.GetStatusResponse:
     return rpc.GetStatus(client, control_pb2.GetStatusRequest(omit_state_hash=True))
 
 
-def _nodes(client: Client) -> Sequence[Any]:
+def _nodes(client: Client) -> Sequence[control_pb2.NodeView]:
     """Empty while the fabric has no leader."""
     with suppress(Unavailable, DeadlineExceeded):
         return rpc.ListNodes.pages(client, control_pb2.ListNodesRequest())[0]
@@ -149,8 +150,8 @@ def _addresses_of(target: Installation, advertise: Sequence[str]) -> list[str]:
 def _prepare(
     app: App,
     target: Installation,
-    source: Any,
-    carried: Any,
+    source: types_pb2.Coordinator,
+    carried: control_pb2.GetMoveResponse,
     source_api: str,
     there: Sequence[str],
     *,
@@ -187,7 +188,14 @@ def _prepare(
         app.note(f"the console listens only on the loopback of {remote.name}; --console opens it")
 
 
-def plan_successor(plan: preflight.Plan, source: Any, carried: Any, *, console: bool, is_public: bool) -> None:
+def plan_successor(
+    plan: preflight.Plan,
+    source: types_pb2.Coordinator,
+    carried: control_pb2.GetMoveResponse,
+    *,
+    console: bool,
+    is_public: bool,
+) -> None:
     """Adds the settings and checks for a successor to the Coordinator `source`, whose GetMoveResponse is `carried`.
     `is_public`: the machine may be reachable from the internet."""
     file, listener = plan.coordinator, carried.console_listener
@@ -271,7 +279,9 @@ def _absent(app: App, client: Client, connected: set[str]) -> list[str]:
             time.sleep(_POLL_S)
 
 
-def _left_behind(carried: Any, status: Any, *, is_disabled: bool) -> list[str]:
+def _left_behind(
+    carried: control_pb2.GetMoveResponse | None, status: control_pb2.GetStatusResponse, *, is_disabled: bool
+) -> list[str]:
     """`carried` is None if the former coordinator had gone before this command could ask it."""
     directory = f" {carried.data_directory}" if carried is not None else ""
     notes = [

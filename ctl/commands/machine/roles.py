@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless import contexts
 from cloudless.api import rpc
@@ -36,6 +36,9 @@ from cloudless.discovery.choice import is_on_lan
 from cloudless.errors import AlreadyExists, CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unavailable
 from cloudless.identity.channel import LINEARIZABLE
 from cloudless.resources.ingress.model import INGRESS_LABEL
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 _TOKEN_TTL_MS: Final = 3_600_000  # a slow device installs Debian packages first
 _READY_MS: Final = 120_000
@@ -305,7 +308,7 @@ def _reserve(app: App, wanted: str) -> tuple[str, str]:
     raise AssertionError
 
 
-def _claims(app: App, coordinator_id: str) -> list[Any]:
+def _claims(app: App, coordinator_id: str) -> list[types_pb2.JoinToken]:
     """The tokens for this id that have not expired."""
     listed = rpc.ListTokens.pages(app.client, control_pb2.ListTokensRequest())[0]
     valid = (each for each in listed if not each.revoked and each.expires_at_ms > app.clock.now_ms())

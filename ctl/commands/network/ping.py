@@ -11,7 +11,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.formats import plain
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import session_pb2
+    from cloudless.api.v1 import control_pb2, session_pb2
 
 _KINDS: Final = ("node", "service", "replica", "name")
 _WORDS: Final = {"direct": "directly at", "punched": "through NAT traversal at", "relayed": "through the relay at"}
@@ -21,7 +21,7 @@ def describe_path(path: session_pb2.NetworkPath) -> str:
     return f"{_WORDS.get(path.kind, 'at')} {path.relay or path.endpoint}"
 
 
-def target_of(request: Any, text: str, *, namespace: str) -> None:
+def target_of(request: control_pb2.PingRequest, text: str, *, namespace: str) -> None:
     """Sets the target of a PingRequest from: `n2`, `node/n2`, `service/web`, `service/default/web`, `default/web`.
     Raises InvalidArgument for anything else."""
     from cloudless.ctl.resources.kinds import TYPES, WORKLOAD
@@ -70,7 +70,7 @@ class PingSummary:
         return min(self.trips_us), round(sum(self.trips_us) / len(self.trips_us)), max(self.trips_us)
 
 
-def run_ping(app: App, request: Any, *, quiet: bool) -> PingSummary:
+def run_ping(app: App, request: control_pb2.PingRequest, *, quiet: bool) -> PingSummary:
     """Runs the ping, printing each reply unless `quiet`. Ctrl-C ends it early."""
     answers, cancel = rpc.Ping(app.client, request)
     summary = PingSummary()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -112,7 +112,7 @@ def unsilence(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metava
         app.print(f"silence/{each} deleted")
 
 
-def _matches(silence: Any) -> str:
+def _matches(silence: pb.Silence) -> str:
     resource = f"{silence.kind}/{silence.name or '*'}" if silence.kind else ""
     what = " of ".join(filter(None, (silence.reason, resource))) or "all problems"
     return f"{what} in namespace {silence.namespace}" if silence.namespace else what

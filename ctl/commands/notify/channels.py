@@ -5,7 +5,7 @@ from __future__ import annotations
 import getpass
 import sys
 from collections.abc import Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -183,7 +183,7 @@ def remove(app: App, *, names: Annotated[tuple[str, ...], typer.Argument(metavar
         app.print(f"channel/{name} deleted")
 
 
-def _channels(app: App) -> Sequence[Any]:
+def _channels(app: App) -> Sequence[pb.NotificationChannel]:
     return list(rpc.ListNotificationChannels(app.client, pb.ListNotificationChannelsRequest()).channels)
 
 
@@ -197,7 +197,7 @@ def _read(url: str) -> str:
 
 def _changed(
     spec: pb.NotificationChannelSpec, severity: str, only: Sequence[str], workflows: Sequence[str], heartbeat: str
-) -> Any:
+) -> pb.NotificationChannelSpec:
     spec.severity = severity or spec.severity
     spec.heartbeat_interval_ms = positive_duration_ms(heartbeat, "--heartbeat") or spec.heartbeat_interval_ms
     if only:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import sys
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -144,7 +144,7 @@ def get(
         sys.stdout.buffer.flush()
 
 
-def _status(token: Any) -> str:
+def _status(token: secret_pb2.AccessToken) -> str:
     if token.revoked:
         return "Revoked"
     return "UsedUp" if 0 < token.max_uses <= token.uses else "Active"

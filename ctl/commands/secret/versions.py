@@ -91,7 +91,7 @@ def kept_expiry_ms(app: App, secret: Any) -> int:
     return int(secret.expires_at_ms)
 
 
-def show_settings(app: App, secret: Any, *, dropped: Iterable[str] = ()) -> None:
+def show_settings(app: App, secret: secret_pb2.Secret, *, dropped: Iterable[str] = ()) -> None:
     readers = secret.audiences and f"only for {', '.join(secret.audiences)}"
     ends = secret.expires_at_ms and f"expires {expiry(secret.expires_at_ms, app.clock.now_ms())}"
     kept_settings.show(app, [readers, ends, secret.immutable and "immutable"], secret.metadata.labels, dropped=dropped)

@@ -78,7 +78,7 @@ def _cells(each: task_pb2.HumanTask, now_ms: int) -> list[object]:
     return [*named, who, age(each.created_ms, now_ms), due, title]
 
 
-def _who(found: Any) -> str:
+def _who(found: task_pb2.HumanTask) -> str:
     return str(found.assignee or ",".join(found.candidates) or "any operator")
 
 
@@ -123,14 +123,14 @@ def show(
     app.print_lines((*lines, pair("Next", answer + (" (or reject)" if verb == "approve" else ""))))
 
 
-def _input(found: Any) -> list[str]:
+def _input(found: task_pb2.HumanTask) -> list[str]:
     value = json.loads(found.input_json or "null")
     if found.type != "user" and isinstance(value, dict):  # its title is shown apart
         value = value.get("input")
     return [] if value is None else [table.safe(line) for line in formats.to_json(value).split("\n")]
 
 
-def _schema(found: Any) -> Any:
+def _schema(found: task_pb2.HumanTask) -> Any:
     return json.loads(found.schema_json or "null")
 
 
@@ -269,7 +269,13 @@ def _call(app: App, method: Unary[Any, Response], run: str, step: str, token: in
     return method(app.client, method.request(**named, **fields))
 
 
-def _report(app: App, run: str, result: Any, what: str, format: str) -> None:
+def _report(
+    app: App,
+    run: str,
+    result: task_pb2.CompleteHumanTaskResponse | task_pb2.DecideHumanTaskResponse | task_pb2.HumanTask,
+    what: str,
+    format: str,
+) -> None:
     formats.print_result(app, format, calls.data(result), table.safe(f"run/{calls.id_of(run)} {result.step} {what}"))
 
 

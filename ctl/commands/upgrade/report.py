@@ -24,7 +24,7 @@ def read(app: App) -> Any:
     return answer.status if answer.HasField("status") else None
 
 
-def show(app: App, status: Any, format: str, *lines: str) -> None:
+def show(app: App, status: pb.UpgradeStatus, format: str, *lines: str) -> None:
     if format != "table":
         formats.print_data(app, format, formats.plain(status))
         return
@@ -33,7 +33,7 @@ def show(app: App, status: Any, format: str, *lines: str) -> None:
     app.print_lines(lines)
 
 
-def _note(machine: Any) -> str:
+def _note(machine: pb.MachineUpgrade) -> str:
     return f"{machine.reason}: {machine.message.strip().splitlines()[0]}" if machine.message.strip() else machine.reason
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless import __version__, build
 from cloudless.api import rpc
@@ -13,20 +13,23 @@ from cloudless.ctl.commands.upgrade import upload
 from cloudless.errors import FailedPrecondition
 from cloudless.release import building, metadata
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import release_pb2
+
 _ELSEWHERE: Final = "run this on the computer that created or last upgraded the fabric"
 
 
-def architectures_of(release: Any) -> list[str]:
+def architectures_of(release: release_pb2.Release) -> list[str]:
     """The architectures for which a stored release has a bundle."""
     names = {file.name for file in release.files}
     return [each for each in metadata.ARCHITECTURES if metadata.bundle_name(release.version, each) in names]
 
 
-def is_light(release: Any) -> bool:
+def is_light(release: release_pb2.Release) -> bool:
     return any(file.name == metadata.LIGHT for file in release.files)
 
 
-def add_architectures(app: App, architectures: Sequence[str], current: Sequence[Any]) -> None:
+def add_architectures(app: App, architectures: Sequence[str], current: Sequence[release_pb2.Release]) -> None:
     """Makes a release with these bundles the one for new devices. `current` are the fabric's releases for them so far.
     Raises as `check_buildable` and `building.ensure_release`."""
     check_buildable(app, current)
@@ -36,7 +39,7 @@ def add_architectures(app: App, architectures: Sequence[str], current: Sequence[
     upload.upload(app, building.ensure_release(architectures, app.note, for_servers=for_servers), current=True)
 
 
-def check_buildable(app: App, current: Sequence[Any]) -> None:
+def check_buildable(app: App, current: Sequence[release_pb2.Release]) -> None:
     """Raises FailedPrecondition unless a release of this program has the fabric's version and key."""
     from cloudless.release import signing
 

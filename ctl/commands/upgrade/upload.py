@@ -85,7 +85,7 @@ def download(app: App, release: pb.Release, directory: Path, architecture: str, 
     fetch(bundle.name, signed.parts(architecture)[0].size_bytes if only_node else bundle.size_bytes)
 
 
-def current_releases(app: App, *, only_stored: bool = False) -> list[Any]:
+def current_releases(app: App, *, only_stored: bool = False) -> list[pb.Release]:
     """Returns the releases for new devices, the preferred one first. `only_stored` omits those without files."""
     listed = _listed(app)
     omitted = listed.lost if only_stored else ()

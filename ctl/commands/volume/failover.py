@@ -104,7 +104,9 @@ def _chosen(app: App, node: str, app_name: str) -> list[Any]:
     return [each for each in found if is_own(each) or any(uses(one, each.metadata.name) for one in workloads)]
 
 
-def _plan(app: App, template: Any, volumes: Sequence[Any]) -> tuple[list[Any], list[str]]:
+def _plan(
+    app: App, template: pb.TransferVolumeRequest, volumes: Sequence[Any]
+) -> tuple[list[pb.TransferVolumeRequest], list[str]]:
     """One request for each group of volumes that are used together, and why the others cannot fail over."""
     requests, covered, refused = [], set[tuple[str, str]](), dict[tuple[str, str], str]()
     for volume in volumes:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.errors import Corrupt
 from cloudless.resources.volume.damage import described, may_carry
 from cloudless.resources.volume.partial import damage_of
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
 
-def refuse_partial(volumes: Iterable[Any]) -> None:
+
+def refuse_partial(volumes: Iterable[volume_pb2.PersistentVolume]) -> None:
     """Call it when a restore, clone or failover of these volumes has ended. Raises Corrupt (FilesDamaged)."""
     causes, volumes = [], list(volumes)
     for volume in volumes:
@@ -40,7 +43,7 @@ def refuse_partial(volumes: Iterable[Any]) -> None:
         )
 
 
-def refuse_carried(volumes: Iterable[Any]) -> None:
+def refuse_carried(volumes: Iterable[volume_pb2.PersistentVolume]) -> None:
     """Takes the volumes as they were when their failover began. Raises Corrupt (FilesDamaged) if one was damaged before
     its standby was made, which then has the damage without knowing."""
     for volume in volumes:

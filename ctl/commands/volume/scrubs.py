@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -23,6 +23,9 @@ from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import Corrupt, FailedPrecondition
 from cloudless.resources.volume.damage import described, doubt
 from cloudless.wording import counted
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
 
 
 @command("scrub")
@@ -145,7 +148,9 @@ def _try(app: App, volume: Any, source: str, timeout_ms: int, *, confirmed: bool
     return volume, volume.status.scrub.failure
 
 
-def _run(app: App, name: str, action: Any, source: str, timeout_ms: int, *, confirmed: bool = False) -> Any:
+def _run(
+    app: App, name: str, action: volume_task_pb2.ScrubAction, source: str, timeout_ms: int, *, confirmed: bool = False
+) -> Any:
     request = pb.ScrubVolumeRequest(
         namespace=app.namespace, name=name, action=action, source=source, confirmed=confirmed
     )
@@ -153,7 +158,7 @@ def _run(app: App, name: str, action: Any, source: str, timeout_ms: int, *, conf
     return _ended(app, started, started.status.scrub.id, timeout_ms)
 
 
-def _ended(app: App, started: Any, scrub_id: int, timeout_ms: int) -> Any:
+def _ended(app: App, started: volume_pb2.PersistentVolume, scrub_id: int, timeout_ms: int) -> Any:
     name = started.metadata.name
 
     def doing(copy: Any) -> str:
@@ -171,7 +176,9 @@ def _ended(app: App, started: Any, scrub_id: int, timeout_ms: int) -> Any:
     return follow(app, f"volume/{name}", read=read, doing=doing, timeout_ms=timeout_ms)
 
 
-def _results(volume: Any, standbys: list[Any], scrub_id: int) -> Iterator[str]:
+def _results(
+    volume: volume_pb2.PersistentVolume, standbys: list[volume_pb2.PersistentVolume], scrub_id: int
+) -> Iterator[str]:
     status = volume.status
     result = scrub_result(status) if status.scrub.id else "not read: a directory or share has no checksums"
     yield f"volume/{volume.metadata.name} on {status.node_id}: {result}"
@@ -185,7 +192,7 @@ def _results(volume: Any, standbys: list[Any], scrub_id: int) -> Iterator[str]:
         yield "it has no standby and no snapshot, so damage could not be repaired; see `cloudlessctl backup status`"
 
 
-def _require_whole(volume: Any, copies: list[Any], scrub_id: int) -> None:
+def _require_whole(volume: volume_pb2.PersistentVolume, copies: list[Any], scrub_id: int) -> None:
     name, status = volume.metadata.name, volume.status
     if status.damage.report.id:
         remedy = f"run `cloudlessctl volume repair {name}`, and check the disk of {status.node_id}"

@@ -74,7 +74,7 @@ class Target:
         except NotFound:
             return None
 
-    def create(self, wanted: Any, *, node: str, room_bytes: int, holds: bool) -> None:
+    def create(self, wanted: volume_pb2.PersistentVolume, *, node: str, room_bytes: int, holds: bool) -> None:
         """Puts a volume that has no node yet on one. `wanted` has its `metadata` and `spec`. With `holds`, replicas
         wait from the first moment, also those that were waiting for the volume to exist."""
         first = volume_pb2.PutVolumeRequest(metadata=wanted.metadata, spec=wanted.spec)
@@ -87,7 +87,7 @@ class Target:
         if first.spec.size_bytes != wanted.spec.size_bytes:  # it keeps the room, and grows by itself from there
             self.put(first, size_bytes=0)
 
-    def _would_be_thin(self, sized: Any) -> bool:
+    def _would_be_thin(self, sized: volume_pb2.PutVolumeRequest) -> bool:
         """Raises unless the node has the room."""
         trial = volume_pb2.PutVolumeRequest(metadata=sized.metadata, spec=sized.spec, dry_run=True)
         rpc.PutVolume(self.app.client, trial)

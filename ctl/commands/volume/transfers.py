@@ -146,7 +146,7 @@ def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeo
             app.note(f"note: the copy on {transfer.from_node} is kept as volume/{transfer.copy} until you delete it")
 
 
-def _loss(app: App, volume: Any, now_ms: int) -> str:
+def _loss(app: App, volume: volume_pb2.PersistentVolume, now_ms: int) -> str:
     name, transfer = volume.metadata.name, volume.status.transfer
     origin = name if transfer.direct else SNAPSHOTS.get(app, volume.metadata.namespace, transfer.snapshot).spec.volume
     if origin != name:
@@ -155,7 +155,7 @@ def _loss(app: App, volume: Any, now_ms: int) -> str:
     return f"volume/{name} loses {loss(transfer, now_ms)}{idle}"
 
 
-def _stranded(app: App, group: list[Any]) -> list[str]:
+def _stranded(app: App, group: list[volume_pb2.PersistentVolume]) -> list[str]:
     """A directory stays on its node, and so do the workloads that need it."""
     namespace, transfer = group[0].metadata.namespace, group[0].status.transfer
     fixed = [each for each in STUB.items(app, Query(namespace))[0] if location(each) and each.spec.node]
@@ -169,7 +169,7 @@ def _stranded(app: App, group: list[Any]) -> list[str]:
     ]
 
 
-def _announce(app: App, name: str, members: list[Any]) -> None:
+def _announce(app: App, name: str, members: list[volume_pb2.PersistentVolume]) -> None:
     transfer = members[0].status.transfer
     if others := [each.metadata.name for each in members if each.metadata.name != name]:
         app.note(f"note: the same replicas use {', '.join(others)}, so the {kind_of(transfer)} includes them")

@@ -198,7 +198,7 @@ def _manifest(app: App, name: str, generation: int) -> dict[str, Any]:
 
 def _list(
     app: App,
-    items: Sequence[Any],
+    items: Sequence[run_pb2.Incident | run_pb2.WorkflowRunRecord | workflow_pb2.WorkflowVersionView],
     header: Sequence[str],
     cells: Callable[[Any], Sequence[object]],
     *,

@@ -12,12 +12,12 @@ from cloudless.ctl.resources.app.resource import current
 from cloudless.ctl.resources.workload import wait as waiting
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import types_pb2
+    from cloudless.api.v1 import app_pb2, types_pb2
 
 _WORDS: Final = {"updated": "configured", "kept": "kept: it is no longer in the app, and may hold data"}
 
 
-def report(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
+def report(app: App, answer: app_pb2.RollbackAppResponse, format: str, *, dry_run: bool) -> None:
     """For the response of a RollbackApp."""
     for each in map(Finding.of, answer.plan.findings):
         app.note_finding(each)
@@ -26,7 +26,9 @@ def report(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
     print_changes(app, answer, format, dry_run=dry_run)
 
 
-def print_changes(app: App, answer: Any, format: str, *, dry_run: bool) -> None:
+def print_changes(
+    app: App, answer: app_pb2.ApplyAppResponse | app_pb2.RollbackAppResponse, format: str, *, dry_run: bool
+) -> None:
     app.flush_lines()  # a wait may follow
     suffix, number = " (dry run)" if dry_run else "", current(answer.app).number
     lines = [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import app_pb2
@@ -14,6 +14,9 @@ from cloudless.ctl.resources.standard import to_manifest
 from cloudless.errors import NotFound
 from cloudless.resources import KINDS, WORKLOAD
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import secret_pb2
+
 
 def fetch(app: App, name: str, number: int) -> app_pb2.GetAppContentResponse:
     """The GetAppContentResponse of a revision; 0 is the current one."""
@@ -21,7 +24,7 @@ def fetch(app: App, name: str, number: int) -> app_pb2.GetAppContentResponse:
     return rpc.GetAppContent(app.client, request)
 
 
-def manifests(app: App, content: Any) -> dict[str, dict[str, Any]]:
+def manifests(app: App, content: app_pb2.AppContent) -> dict[str, dict[str, Any]]:
     """By `kind/name`. Secrets have their values. The manifests name no namespace, so that they apply to any."""
     kinds = {kind.singular: kind for kind in (*KINDS, WORKLOAD)}
     found = {}
@@ -40,7 +43,7 @@ def manifests(app: App, content: Any) -> dict[str, dict[str, Any]]:
     return found
 
 
-def _secret(request: Any) -> dict[str, Any]:
+def _secret(request: secret_pb2.PutSecretRequest) -> dict[str, Any]:
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import Metadata
     from cloudless.manifest import encode

@@ -22,7 +22,7 @@ from cloudless.resources import registered
 HISTORY_HEADINGS: Final = ("REVISION", "AGE", "BY", "CAUSE", "COMMIT", "OUTCOME")
 
 
-def current(item: Any) -> Any:
+def current(item: Any) -> app_pb2.AppRevision:
     """The current revision; its number is 0 if nothing was applied yet."""
     return item.history[-1] if item.history else app_pb2.AppRevision()
 
@@ -54,7 +54,7 @@ def _status(item: Any) -> dict[str, Any]:
     return dict(record.get("status", {})) | {key: record[key] for key in ("history", "update", "git") if key in record}
 
 
-def _ready(status: Any, form: str) -> str:
+def _ready(status: app_pb2.AppStatus, form: str) -> str:
     """The API counts a sleeping workload as ready, because it needs no attention."""
     return form.format(0 if status.phase == "Sleeping" else status.ready_workloads, status.workloads)
 
@@ -87,7 +87,7 @@ def _several_writers(app: App, item: Any) -> list[str]:
     return [f"{problem.reason}: {problem.cause}; {problem.next_step}" for problem in problems]
 
 
-def _member(member: Any, present: Container[tuple[str, str]]) -> str:
+def _member(member: app_pb2.AppMember, present: Container[tuple[str, str]]) -> str:
     """The revision still lists what `compose down` has removed."""
     is_gone = member.kind in ("Workload", "Service") and (member.kind, member.name) not in present
     return f"{member.kind.lower()}/{member.name}{' (not deployed)' if is_gone else ''}"

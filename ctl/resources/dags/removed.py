@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import airflow_pb2, trigger_pb2, workflow_pb2
@@ -37,7 +36,7 @@ def find(app: App, parsed: Parsed) -> list[Removed]:
     return [Removed(each.name, each.file, bool(images & _images(app, each))) for each in absent]
 
 
-def _images(app: App, dag: Any) -> set[str]:
+def _images(app: App, dag: airflow_pb2.Dag) -> set[str]:
     request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=dag.name)
     steps = rpc.GetWorkflow(app.client, request).workflow.spec.steps
     return {each.image for step in steps for each in step.job.containers}

@@ -6,7 +6,7 @@ import tarfile
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 import yaml
@@ -50,7 +50,7 @@ class Project:
     code: dict[str, Path]
 
 
-def image_of(spec: Any) -> PinnedImage | None:
+def image_of(spec: workflow_pb2.WorkflowSpec) -> PinnedImage | None:
     """None if no task of a DAG file is among the steps."""
     for job in (step.job for step in (*spec.steps, *spec.on_exit)):
         if job.containers and PACKAGE in job.containers[0].command:
@@ -58,7 +58,7 @@ def image_of(spec: Any) -> PinnedImage | None:
     return None
 
 
-def image_in(workflow: Any) -> PinnedImage | None:
+def image_in(workflow: workflow_pb2.Workflow) -> PinnedImage | None:
     """Also of a DAG that has only empty tasks."""
     reference, _, architecture = workflow.metadata.annotations.get(PINNED, "").partition(" ")
     return PinnedImage(reference, architecture) if reference else image_of(workflow.spec)
@@ -75,7 +75,7 @@ def workflows(app: App) -> list[workflow_pb2.Workflow]:
             return found
 
 
-def refuse_lost(workflow: Any, image: PinnedImage) -> None:
+def refuse_lost(workflow: workflow_pb2.Workflow, image: PinnedImage) -> None:
     """A job would wait for the image until its deadline. Raises FailedPrecondition."""
     for each in workflow.source.images:
         if each.reference == image.reference and not each.nodes:

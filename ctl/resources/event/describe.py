@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 EVENTS_SHOWN: Final = 20
 
 
-def recent_events(app: App, namespace: str, resource: str, limit: int = EVENTS_SHOWN) -> list[Any]:
+def recent_events(app: App, namespace: str, resource: str, limit: int = EVENTS_SHOWN) -> list[types_pb2.Event]:
     request = control_pb2.ListEventsRequest(
         namespace=namespace, all_namespaces=not namespace, resource=resource, limit=limit
     )

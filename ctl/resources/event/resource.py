@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 EVENTS_MAX: Final = 1000
 
 
-def _list_events(app: App, query: Query) -> tuple[list[Any], int]:
+def _list_events(app: App, query: Query) -> tuple[list[types_pb2.Event], int]:
     request = control_pb2.ListEventsRequest(
         namespace=query.namespace, all_namespaces=query.all_namespaces, limit=EVENTS_MAX
     )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -13,6 +13,9 @@ from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import certificate_pb2, ingress_pb2
 
 STUB: Final = Stub(registered("Ingress"))
 _LISTED_MAX: Final = 3
@@ -33,32 +36,32 @@ def _services(ingress: Any) -> list[str]:
     return list(dict.fromkeys(filter(None, named)))
 
 
-def _verdict(ingress: Any) -> str:
+def _verdict(ingress: ingress_pb2.Ingress) -> str:
     reasons = [each.reason for each in ingress.status.problems]
     if ingress.status.ready:
         return next((reason for reason in ("AppDown", "BackendPending") if reason in reasons), "Ready")
     return next(iter(reasons), "")
 
 
-def _tls(ingress: Any) -> str:
+def _tls(ingress: ingress_pb2.Ingress) -> str:
     certificates = ingress.status.certificates
     ready = sum(each.state == "Ready" for each in certificates)
     return f"{ready}/{len(certificates)}" if certificates else "none"
 
 
-def _backend(to: Any) -> str:
+def _backend(to: ingress_pb2.IngressBackend | ingress_pb2.IngressRule) -> str:
     if hasattr(to, "bucket") and to.HasField("bucket"):
         return f"bucket/{to.bucket.name} ({to.bucket.mode or 's3'})"
     return str(to.service) + (f":{to.port}" if to.port else "") + (f" ({to.protocol})" if to.protocol else "")
 
 
-def _next_step(certificate: Any) -> str:
+def _next_step(certificate: certificate_pb2.CertificateStatus) -> str:
     if certificate.next_attempt_at_ms:
         return f"attempt at {instant(certificate.next_attempt_at_ms)}"
     return f"renewal at {instant(certificate.renew_at_ms)}" if certificate.renew_at_ms else ""
 
 
-def _options(spec: Any) -> Iterator[str]:
+def _options(spec: ingress_pb2.IngressSpec) -> Iterator[str]:
     from cloudless.core.syntax.quantity import format_bytes, format_timeout
 
     if spec.HasField("redirect_to_https"):
@@ -99,7 +102,7 @@ def _options(spec: Any) -> Iterator[str]:
         )
 
 
-def _match(rule: Any) -> str:
+def _match(rule: ingress_pb2.IngressRule) -> str:
     parts = [rule.path_type or "Prefix"]
     for test in rule.when:
         wanted = f"~ {test.regex}" if test.regex else some(test.values)
@@ -107,14 +110,14 @@ def _match(rule: Any) -> str:
     return ", ".join(parts + ([f"priority {rule.priority}"] if rule.priority else []))
 
 
-def _problems(status: Any) -> Iterator[str]:
+def _problems(status: ingress_pb2.IngressStatus) -> Iterator[str]:
     for problem in status.problems:
         yield f"{'warning: ' if problem.warning else ''}{problem.message} ({problem.reason})"
         if problem.remedy:
             yield f"  hint: {problem.remedy}"
 
 
-def _describe(_app: App, ingress: Any) -> Iterator[str]:
+def _describe(_app: App, ingress: ingress_pb2.Ingress) -> Iterator[str]:
     from cloudless.ctl.output.table import safe
     from cloudless.host.dns import REMEDY, misdirected
 

@@ -20,7 +20,7 @@ _SURVEY_WAIT_MS: Final = 15_000
 _KEEPERS_PAUSE_MS: Final = 10_000  # nothing moves while the leader names a new keeper, and then releases the old one
 
 
-def storage_status(app: App) -> Any:
+def storage_status(app: App) -> repair_pb2.GetStorageStatusResponse | None:
     """None if the coordinators have no object store, or the user may not see it."""
     try:
         return rpc.GetStorageStatus(app.client, repair_pb2.GetStorageStatusRequest())
@@ -30,7 +30,7 @@ def storage_status(app: App) -> Any:
         return None
 
 
-def held_chunks(app: App, node: types_pb2.Node, *, current: bool = False) -> Any:
+def held_chunks(app: App, node: types_pb2.Node, *, current: bool = False) -> repair_pb2.HolderHealth | None:
     """The node's `HolderHealth`; None if it is not a holder. `current` waits briefly for a survey of recent changes."""
     if not any(feature.name == STORAGE_FEATURE for feature in node.device.features):
         return None

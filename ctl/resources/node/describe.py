@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
@@ -131,6 +131,6 @@ def _runtimes(items: Sequence[types_pb2.RuntimeInfo]) -> list[str]:
     return rows(["NAME", "AVAILABLE", "VERSION", "DETAIL"], cells)
 
 
-def _features(items: Sequence[Any]) -> list[str]:
+def _features(items: Sequence[types_pb2.Feature]) -> list[str]:
     cells = [[item.name, "yes" if item.available else "no", item.detail] for item in items]
     return rows(["NAME", "AVAILABLE", "DETAIL"], cells)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core import batch
 from cloudless.core.syntax.hours import DAYS
@@ -21,7 +21,7 @@ SPANS_MAX: Final = 6  # groups of days with equal hours; more than this is shown
 Pairs = Iterator[tuple[str, str]]
 
 
-def accepts(device: Any) -> bool:
+def accepts(device: types_pb2.DeviceInfo) -> bool:
     """Whether the node's owner accepts work now. True if the agent reports no terms."""
     return not device.HasField("owner") or bool(device.owner.accepting)
 

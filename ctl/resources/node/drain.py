@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -15,6 +15,9 @@ from cloudless.errors import DeadlineExceeded
 from cloudless.resources.volumesnapshot.model import local_remedy
 from cloudless.wording import listed
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
+
 # longer than a drain waits for capacity elsewhere, so that a budget is then the cause
 _BUDGETS_EVERY_MS: Final = 15_000
 
@@ -23,7 +26,7 @@ class Drain:
     """The drain of one node. `erased` is the `DataAtStake` of its replicas. `quiet` leaves standard output to the
     caller."""
 
-    def __init__(self, app: App, node: Any, erased: Sequence[Any], *, quiet: bool) -> None:
+    def __init__(self, app: App, node: types_pb2.Node, erased: Sequence[Any], *, quiet: bool) -> None:
         self._app = app
         self._node = node
         self._erased = erased

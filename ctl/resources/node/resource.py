@@ -19,7 +19,7 @@ from cloudless.ctl.resources.resource import Column, Query, Resource, Watch, des
 from cloudless.errors import NotFound
 
 
-def _list_nodes(app: App, query: Query) -> tuple[list[Any], int]:
+def _list_nodes(app: App, query: Query) -> tuple[list[control_pb2.NodeView], int]:
     request = control_pb2.ListNodesRequest(options=control_pb2.ListOptions(label_selector=query.selector))
     return rpc.ListNodes.pages(app.client, request)
 

@@ -29,7 +29,7 @@ def effects(policy: Any) -> str:
     return ",".join(sorted({field_word(rule, "effect").lower() for rule in policy.spec.rules}))
 
 
-def condition(rule: Any) -> str:
+def condition(rule: policy_pb2.PolicyRule) -> str:
     """The name of the rule's condition, as the manifest has it."""
     names = [field.json_name for field, _ in rule.ListFields() if field.name not in ("name", "effect", "message")]
     return ",".join(names)

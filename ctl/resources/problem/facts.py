@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.methods import Unary
@@ -11,10 +11,15 @@ from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError, PermissionDenied
 from cloudless.problems.model import SOURCES, Facts, Source
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import control_pb2
+
 _PAGE_SIZE: Final = 500
 
 
-def read_facts(app: App, coordinators: Sequence[Any], namespace: str | None) -> tuple[Facts, dict[str, CloudlessError]]:
+def read_facts(
+    app: App, coordinators: Sequence[control_pb2.GetStatusResponse], namespace: str | None
+) -> tuple[Facts, dict[str, CloudlessError]]:
     """The facts, and for each field that could not be read, why. `namespace` None: all."""
     found: dict[str, Any] = {}
     unread: dict[str, CloudlessError] = {}

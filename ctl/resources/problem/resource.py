@@ -17,7 +17,7 @@ from cloudless.problems.find import find_problems
 from cloudless.problems.messages import to_message
 
 
-def _list(app: App, query: Query) -> tuple[list[Any], int]:
+def _list(app: App, query: Query) -> tuple[list[problem_pb2.Problem], int]:
     request = problem_pb2.ListProblemsRequest(namespace=query.namespace, all_namespaces=query.all_namespaces)
     try:
         answer = rpc.ListProblems(app.client, request)
@@ -30,7 +30,7 @@ def _list(app: App, query: Query) -> tuple[list[Any], int]:
     return list(answer.problems), 0
 
 
-def _found_here(app: App, namespace: str | None) -> list[Any]:
+def _found_here(app: App, namespace: str | None) -> list[problem_pb2.Problem]:
     status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
     facts, unread = read_facts(app, [status], namespace)
     for error in unread.values():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -21,7 +21,7 @@ def _amounts(quota: quota_pb2.Quota) -> list[tuple[str, str, str]]:
     return [(name, quota.status.used.get(name, "0"), hard) for name, hard in sorted(quota.spec.hard.items())]
 
 
-def _describe(_app: App, quota: Any) -> Iterator[str]:
+def _describe(_app: App, quota: quota_pb2.Quota) -> Iterator[str]:
     yield from metadata_lines(quota)
     yield from rows(("RESOURCE", "USED", "HARD"), _amounts(quota))
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
 
 
-def list_replicas(app: App, *, namespace: str = "", workload: str = "", node: str = "") -> list[Any]:
+def list_replicas(app: App, *, namespace: str = "", workload: str = "", node: str = "") -> list[types_pb2.Replica]:
     query = control_pb2.ListOptions(namespace=namespace, all_namespaces=not namespace)
     request = control_pb2.ListReplicasRequest(options=query, workload=workload, node_id=node)
     return rpc.ListReplicas.pages(app.client, request)[0]
@@ -54,7 +54,7 @@ class WatchedReplicas:
         self.replicas.clear()
         self._synced = False
 
-    def take(self, message: Any) -> None:
+    def take(self, message: control_pb2.WatchReplicasResponse) -> None:
         self.replicas.pop(message.deleted_id, None)
         self._synced = self._synced or message.synced
 

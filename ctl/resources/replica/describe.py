@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cloudless.core.ordinals import ordinal_name
 from cloudless.ctl.app import App
@@ -59,7 +59,7 @@ def describe(app: App, item: types_pb2.Replica) -> Iterator[str]:
     yield from block("Events", event_lines(events, now_ms))
 
 
-def _spec(app: App, replica: types_pb2.Replica) -> Any | None:
+def _spec(app: App, replica: types_pb2.Replica) -> spec_pb2.WorkloadSpec | None:
     """The workload's spec, if the replica runs its current generation."""
     try:
         workload = get_workload(app, replica.namespace, replica.workload)
@@ -68,7 +68,9 @@ def _spec(app: App, replica: types_pb2.Replica) -> Any | None:
     return workload.spec if workload.generation == replica.generation else None
 
 
-def _containers(statuses: Sequence[types_pb2.ContainerStatus], spec: Any | None, now_ms: int) -> Iterator[str]:
+def _containers(
+    statuses: Sequence[types_pb2.ContainerStatus], spec: spec_pb2.WorkloadSpec | None, now_ms: int
+) -> Iterator[str]:
     images = (
         {container.name: container for container in (*spec.containers, *spec.init_containers)}
         if spec is not None

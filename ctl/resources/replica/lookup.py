@@ -16,10 +16,10 @@ from cloudless.ctl.resources.replica.waking import wake
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import service_pb2
+    from cloudless.api.v1 import service_pb2, types_pb2
 
 
-def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any], bool]:
+def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[types_pb2.Replica], bool]:
     """The replicas that `ID`, `replica/ID`, `workload/NAME` or `service/NAME` means, and whether one was named
     directly. `verb` is the command that asks, for the hint.
 
@@ -55,7 +55,7 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any]
     return _some(_of_workload(app, name), f"workload/{name} has no replicas"), False
 
 
-def awake(app: App, word: str, *, verb: str) -> tuple[list[Any], bool]:
+def awake(app: App, word: str, *, verb: str) -> tuple[list[types_pb2.Replica], bool]:
     """Like `of`, and wakes a sleeping workload."""
     try:
         found, single = of(app, word, verb=verb)
@@ -102,7 +102,7 @@ def one(app: App, word: str, *, verb: str) -> Any:
     return running[0]
 
 
-def _runs(status: Any) -> bool:
+def _runs(status: types_pb2.ReplicaStatus) -> bool:
     """A starting replica counts as running while one of its containers runs, such as an init container."""
     phase = field_word(status, "phase")
     return phase in ("Ready", "Running") or (
@@ -118,11 +118,11 @@ def _is_workload(app: App, name: str) -> bool:
     return True
 
 
-def _of_workload(app: App, name: str) -> list[Any]:
+def _of_workload(app: App, name: str) -> list[types_pb2.Replica]:
     return list_replicas(app, namespace=app.namespace, workload=name)
 
 
-def _of_service(app: App, service: service_pb2.Service) -> list[Any]:
+def _of_service(app: App, service: service_pb2.Service) -> list[types_pb2.Replica]:
     """Its endpoints, or while it has none, the replicas of the workload that it names."""
     ids, workload = {each.replica_id for each in service.endpoints}, service.spec.workload
     found = list_replicas(app, namespace=app.namespace, workload=workload) if ids or workload else []
@@ -130,7 +130,7 @@ def _of_service(app: App, service: service_pb2.Service) -> list[Any]:
     return _some(found, f"service/{service.metadata.name} routes to no replica")
 
 
-def _some(found: list[Any], message: str) -> list[Any]:
+def _some(found: list[types_pb2.Replica], message: str) -> list[types_pb2.Replica]:
     if not found:
         raise NotFound(message, reason="ReplicaNotFound", remedy="`cloudlessctl get replicas` lists them")
     return found

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.syntax import quantity
 from cloudless.ctl.output import table
@@ -13,10 +13,13 @@ from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 from cloudless.ctl.resources.describe import pair
 from cloudless.wording import counted
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
+
 NODES_SHOWN: Final = 8
 
 
-def placement(decision: Any) -> Iterator[str]:
+def placement(decision: types_pb2.PlacementDecision) -> Iterator[str]:
     """The decision in one line, each candidate's score breakdown, and why the other nodes were filtered out."""
     yield pair("decision", decision.summary or (f"on {decision.node_id}" if decision.node_id else "none yet"))
     if decision.decided_at_ms:
@@ -56,5 +59,5 @@ def _rough_quantity(text: str) -> str:
     return rough_bytes(quantity.parse_bytes(text))
 
 
-def _term(term: Any) -> str:
+def _term(term: types_pb2.ScoreTerm | None) -> str:
     return f"{term.value:.2f}x{term.weight:.2f}" if term is not None else "-"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
 
 
-def _list_replicas(app: App, query: Query) -> tuple[list[Any], int]:
+def _list_replicas(app: App, query: Query) -> tuple[list[types_pb2.Replica], int]:
     request = control_pb2.ListReplicasRequest(options=query.options())
     return rpc.ListReplicas.pages(app.client, request)
 

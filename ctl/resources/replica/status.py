@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
@@ -50,6 +50,6 @@ def restarts(replica: types_pb2.Replica) -> int:
     return int(max(replica.status.restart_count, sum(c.restart_count for c in replica.status.containers)))
 
 
-def port(binding: Any) -> str:
+def port(binding: types_pb2.PortBinding) -> str:
     text = f"{binding.container_port}/{field_word(binding, 'protocol')}"
     return f"{binding.host_port}:{text}" if binding.host_port else text

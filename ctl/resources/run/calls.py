@@ -18,6 +18,8 @@ from cloudless.ctl.resources import kinds
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from cloudless.workflow.engine.model.graph import Graph
 
 FINISHED: Final = ("Succeeded", "Failed", "Cancelled")
@@ -42,7 +44,7 @@ def get(app: App, name: str) -> Any:
     return call(app, rpc.GetWorkflowRun, id_of(name)).run
 
 
-def newest(app: App, request: Any, limit: int) -> tuple[list[Any], bool]:
+def newest(app: App, request: run_pb2.ListWorkflowRunsRequest, limit: int) -> tuple[list[Any], bool]:
     """Up to `limit` runs, newest first, and whether there are more."""
     runs: list[Any] = []
     while len(runs) < limit:
@@ -55,12 +57,12 @@ def newest(app: App, request: Any, limit: int) -> tuple[list[Any], bool]:
     return runs, bool(request.page_token)
 
 
-def history(app: App, id: int, step: str = "") -> list[Any]:
+def history(app: App, id: int, step: str = "") -> list[run_pb2.WorkflowRunRecord]:
     request = run_pb2.ListWorkflowRunHistoryRequest(namespace=app.namespace, id=id, step=step)
     return rpc.ListWorkflowRunHistory.pages(app.client, request)[0]
 
 
-def changes(app: App, id: int, left_ms: Callable[[], int] | None = None) -> Iterator[Any]:
+def changes(app: App, id: int, left_ms: Callable[[], int] | None = None) -> Iterator[run_pb2.WorkflowRun]:
     """The run now and after each change, through any coordinator, until it has finished."""
     request = run_pb2.WatchWorkflowRunRequest(namespace=app.namespace, id=id)
     uid = ""
@@ -84,7 +86,7 @@ def graph_of(app: App, namespace: str, workflow: str, version: int) -> Graph:
     return graph.decode(rpc.GetWorkflowVersion(app.client, request).version.graph)
 
 
-def data(message: Any) -> dict[str, Any]:
+def data(message: Message) -> dict[str, Any]:
     """For `-o json`: a field `xJson` becomes `x`, with its value inline."""
 
     def inline(values: dict[str, Any]) -> dict[str, Any]:

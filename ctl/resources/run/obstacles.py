@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import batch_pb2, control_pb2, trigger_pb2, workflow_pb2
@@ -23,7 +23,7 @@ _CALLED_RUNS_MAX: Final = 10  # limit on runs read
 _CAUSE_CHARS: Final = 300
 
 
-def of(app: App, run: Any) -> list[str]:
+def of(app: App, run: run_pb2.WorkflowRun) -> list[str]:
     """Describes what holds up the run. API errors are ignored, because this only supplements the run's status."""
     found: list[str] = []
     with contextlib.suppress(CloudlessError):

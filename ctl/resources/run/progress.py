@@ -57,7 +57,7 @@ class ProgressView:
                         self._obstacles = found
                         self._draw(self._advice(run))
 
-    def _advice(self, run: Any) -> list[str]:
+    def _advice(self, run: run_pb2.WorkflowRun) -> list[str]:
         undelivered = (f"could not deliver {each}" for each in status.undelivered(run))
         return [*undelivered, *status.hints(self._app, run), *self._obstacles]
 

@@ -28,15 +28,15 @@ def phase(run: run_pb2.WorkflowRun) -> str:
     return "Incident" if run.incidents and run.phase == "Running" else str(run.phase)
 
 
-def state(run: Any, step: Any) -> str:
+def state(run: run_pb2.WorkflowRun, step: run_pb2.WorkflowRunStep) -> str:
     return "NotReached" if _is_not_reached(run, step) else str(step.state[:1].upper() + step.state[1:])
 
 
-def _is_not_reached(run: run_pb2.WorkflowRun, step: Any) -> bool:
+def _is_not_reached(run: run_pb2.WorkflowRun, step: run_pb2.WorkflowRunStep) -> bool:
     return bool(step.state == "pending" and run.phase in calls.FINISHED)
 
 
-def took(item: Any, now_ms: int) -> str:
+def took(item: run_pb2.WorkflowRun | run_pb2.WorkflowRunStep, now_ms: int) -> str:
     """The duration of a run or step; the time so far if it has not ended."""
     if not item.started_ms:
         return ""
@@ -51,7 +51,7 @@ def cut(text: str, length: int) -> str:
     return line if len(line) <= length else line[: length - 3] + "..."
 
 
-def error(failure: Any) -> str:
+def error(failure: run_pb2.StepError) -> str:
     return ": ".join(part for part in (failure.code, failure.message) if part)
 
 
@@ -125,7 +125,7 @@ def _waits_for(token: run_pb2.WorkflowRunToken, left: str) -> str:
     return f"for a timer{f', due{left}' if left else ''}"
 
 
-def hints(app: App, run: Any) -> list[str]:
+def hints(app: App, run: run_pb2.WorkflowRun) -> list[str]:
     """What users can do now: one text for each open task and incident."""
     found = list(dict.fromkeys(_hints(app, run)))
     return (

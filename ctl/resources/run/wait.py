@@ -84,7 +84,7 @@ def condition(app: App, id: int, name: str, timeout_ms: int, format: str) -> Non
     report(app, run, f"has {what}", format)
 
 
-def show(app: App, run: Any, format: str) -> None:
+def show(app: App, run: run_pb2.WorkflowRun, format: str) -> None:
     """Prints the run in a machine-readable format, as `get` does."""
     formats.show_data(app, format, [run], single=True, data=calls.data, name=lambda each: f"run/{each.id}")
 

@@ -38,7 +38,7 @@ def expiry(expires_at_ms: int, now_ms: int) -> str:
     return f"in {span(expires_at_ms - now_ms)}" if expires_at_ms > now_ms else "expired"
 
 
-def size(secret: Any) -> str:
+def size(secret: secret_pb2.Secret) -> str:
     return f"{sum(entry.size_bytes for entry in secret.entries)} bytes"
 
 

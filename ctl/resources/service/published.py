@@ -55,7 +55,7 @@ def reported(app: App, services: Sequence[Any]) -> list[Any]:
     return found
 
 
-def require_open(app: App, services: Sequence[Any]) -> None:
+def require_open(app: App, services: Sequence[service_pb2.Service]) -> None:
     """Reads the services again. Raises FailedPrecondition if all nodes report that one of their ports is closed."""
     for before in services:
         service = _read(app, before) if any(closed_ports(before)) else before

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
@@ -16,11 +16,14 @@ from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 from cloudless.resources.service.publication import closed_ports, ports_of, summary_of
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import service_pb2
+
 _PORTS_SHOWN: Final = 4
 _STUB: Final = Stub(registered("Service"))
 
 
-def _status(service: Any) -> dict[str, Any]:
+def _status(service: service_pb2.Service) -> dict[str, Any]:
     endpoints = [
         {"replica": e.replica_id, "node": e.node_id, "address": e.address, "ports": list(e.ports)}
         | ({"hostname": e.hostname} if e.hostname else {})
@@ -45,13 +48,13 @@ def name(service: Any) -> str:
     return f"{service.metadata.name}.{service.metadata.namespace}.{DOMAIN}"
 
 
-def port(service: Any, port: Any, node_port: int) -> str:
+def port(service: service_pb2.Service, port: service_pb2.ServicePort, node_port: int) -> str:
     """`80/TCP`; `80:8080/TCP` with a node port; `80:127.0.0.1:8080/TCP` with a node port on one address."""
     outer = f":{host_port(port.node_address, node_port) if port.node_address else node_port}" if node_port else ""
     return f"{_number(service, port)}{outer}/{field_word(port, 'protocol').upper()}"
 
 
-def _number(service: Any, port: Any) -> str:
+def _number(service: service_pb2.Service, port: service_pb2.ServicePort) -> str:
     """A Compose service stores its image's port under a placeholder number. Only its endpoints have the real one."""
     from cloudless.core.containers.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
 
@@ -62,7 +65,7 @@ def _number(service: Any, port: Any) -> str:
     return str(*numbers) if len(numbers) == 1 else "image"
 
 
-def _ports(service: Any) -> str:
+def _ports(service: service_pb2.Service) -> str:
     listed = [port(service, *pair) for pair in ports_of(service)]
     if len(listed) > _PORTS_SHOWN:
         listed[_PORTS_SHOWN:] = [f"+{len(listed) - _PORTS_SHOWN} more"]
@@ -138,7 +141,7 @@ def _targets(service: Any, endpoint: Any) -> str:
     return f"{numbers} (it has no port {', '.join(missing)})" if missing else numbers
 
 
-def _audience(service: Any) -> str:
+def _audience(service: service_pb2.Service) -> str:
     """Of its published ports."""
     from cloudless.exposure.audience import of_port
 

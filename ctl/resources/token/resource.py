@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
 
 
-def token_status(token: Any, now_ms: int) -> str:
+def token_status(token: types_pb2.JoinToken, now_ms: int) -> str:
     if token.revoked:
         return "revoked"
     if token.expires_at_ms <= now_ms:
@@ -25,7 +25,7 @@ def token_status(token: Any, now_ms: int) -> str:
     return "used up" if token.uses >= token.max_uses else "active"
 
 
-def _list_tokens(app: App, _query: Query) -> tuple[list[Any], int]:
+def _list_tokens(app: App, _query: Query) -> tuple[list[types_pb2.JoinToken], int]:
     return rpc.ListTokens.pages(app.client, control_pb2.ListTokensRequest())
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -23,7 +23,7 @@ _ROLE_HELP: Final = "tasks, viewer, operator or admin; repeatable. Without a nam
 Roles = Annotated[tuple[str, ...], typer.Option("--role", metavar="ROLE[@NAMESPACE]", help=_ROLE_HELP)]
 
 
-def _binding(text: str) -> Any:
+def _binding(text: str) -> types_pb2.RoleBinding:
     """`ROLE` (everywhere) or `ROLE@NAMESPACE`."""
     role, at, namespace = text.replace(":", "@", 1).partition("@")
     if role not in _ROLES or (at and not namespace):
@@ -34,7 +34,7 @@ def _binding(text: str) -> Any:
     return types_pb2.RoleBinding(role=_ROLES[role], namespace=namespace or "*")
 
 
-def role_bindings(app: App, texts: Sequence[str]) -> list[Any]:
+def role_bindings(app: App, texts: Sequence[str]) -> list[types_pb2.RoleBinding]:
     bindings = [_binding(text) for text in texts]
     namespace = app.explicit_namespace
     if namespace and any(binding.namespace == "*" for binding in bindings):

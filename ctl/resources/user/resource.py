@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, people_pb2
@@ -14,8 +15,11 @@ from cloudless.ctl.resources.describe import fields
 from cloudless.ctl.resources.resource import Column, Query, Resource, by_prefix
 from cloudless.errors import CloudlessError
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
-def roles(bindings: Any) -> str:
+
+def roles(bindings: Sequence[types_pb2.RoleBinding]) -> str:
     """`admin`, `operator@shop`: a role without a namespace holds everywhere."""
     words = []
     for binding in bindings:
@@ -24,7 +28,7 @@ def roles(bindings: Any) -> str:
     return ",".join(words)
 
 
-def _list_users(app: App, _query: Query) -> tuple[list[Any], int]:
+def _list_users(app: App, _query: Query) -> tuple[list[people_pb2.Person], int]:
     try:
         return list(rpc.ListPeople(app.client, people_pb2.ListPeopleRequest()).people), 0
     except CloudlessError as error:

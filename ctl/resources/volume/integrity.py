@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.cells import rough_bytes
@@ -12,8 +12,11 @@ from cloudless.ctl.resources.volumesnapshot.resource import progress
 from cloudless.resources.volume.damage import described
 from cloudless.wording import counted
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2, volume_task_pb2
 
-def scrub_result(status: Any) -> str:
+
+def scrub_result(status: volume_pb2.VolumeStatus) -> str:
     scrub = status.scrub
     if scrub.failure:
         return f"failed: {scrub.failure}"
@@ -22,7 +25,7 @@ def scrub_result(status: Any) -> str:
     return f"read {rough_bytes(scrub.size_bytes)} in {counted(scrub.files, 'file')}; {found or mended}"
 
 
-def check_result(check: Any) -> str:
+def check_result(check: volume_task_pb2.SnapshotCheck) -> str:
     if check.failure:
         return str(check.failure)
     percent = check.restored.percent if check.restored.at_ms == check.finished_at_ms else 0
@@ -35,7 +38,7 @@ def check_result(check: Any) -> str:
     return text + (f"; damaged: {', '.join(check.damaged_snapshots)}" if check.damaged_snapshots else "")
 
 
-def damaged_files(status: Any) -> list[str]:
+def damaged_files(status: volume_pb2.VolumeStatus) -> list[str]:
     report = status.damage.report
     more = [f"and {report.count - len(report.files)} more"] if report.count > len(report.files) else []
     return [
@@ -48,7 +51,7 @@ def damaged_files(status: Any) -> list[str]:
     ]
 
 
-def describe_integrity(volume: Any, now_ms: int) -> Iterator[str]:
+def describe_integrity(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterator[str]:
     status, scrub, damage = volume.status, volume.status.scrub, volume.status.damage
     if scrub.id and not scrub.finished_at_ms:
         yield pair("Scrub", f"running for {age(scrub.started_at_ms, now_ms)} {progress(scrub.progress)}".strip())

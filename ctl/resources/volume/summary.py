@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -16,6 +16,9 @@ from cloudless.ctl.resources.replica.calls import list_workloads
 from cloudless.ctl.resources.stub import Query
 from cloudless.errors import CloudlessError
 from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2, volume_pb2
 
 _NAMED_MAX: Final = 3
 _GROUPS_MAX: Final = 4
@@ -39,7 +42,7 @@ def protection_notes(app: App, keys: Collection[tuple[str, str]], shown_name: Ca
     return notes
 
 
-def _line(app: App, namespace: str, workloads: Sequence[Any], shown_name: Callable[[str], str]) -> str:
+def _line(app: App, namespace: str, workloads: Sequence[types_pb2.Workload], shown_name: Callable[[str], str]) -> str:
     from cloudless.ctl.resources.volume.resource import STUB, uses
 
     nodes: Sequence[Any] = ()
@@ -53,7 +56,10 @@ def _line(app: App, namespace: str, workloads: Sequence[Any], shown_name: Callab
 
 
 def summary(
-    volumes: Sequence[Any], host_paths: Sequence[str], nodes: Sequence[Any] = (), shown_name: Callable[[str], str] = str
+    volumes: Sequence[Any],
+    host_paths: Sequence[str],
+    nodes: Sequence[control_pb2.NodeView] = (),
+    shown_name: Callable[[str], str] = str,
 ) -> str:
     """The data without a copy comes first, and the line ends with the step for it."""
     from cloudless.problems.unprotected import gap_of, is_disposable, machines_by_node
@@ -78,7 +84,7 @@ def summary(
     return "; ".join((*parts, *(f"to change that, {step}" for step in steps[:1])))
 
 
-def _copies(volume: Any) -> Iterator[str]:
+def _copies(volume: volume_pb2.PersistentVolume) -> Iterator[str]:
     from cloudless.problems.unprotected import snapshot_policy
     from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT, is_hourly
 

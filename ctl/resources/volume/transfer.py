@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age, span
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 _DOING = {"Copying": "pre-copying", "Stopping": "stopping its replicas", "Starting": "starting its replicas"}
 
 
-def kind_of(transfer: Any) -> str:
+def kind_of(transfer: volume_pb2.VolumeTransfer) -> str:
     return field_word(transfer, "kind").lower()
 
 
-def is_running(transfer: Any) -> bool:
+def is_running(transfer: volume_pb2.VolumeTransfer) -> bool:
     return bool(transfer.id) and field_word(transfer, "phase") not in ("Done", "Failed")
 
 

@@ -17,7 +17,7 @@ from cloudless.ctl.resources.stub import Query, Stub
 from cloudless.resources import registered
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import volumesnapshot_pb2
+    from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
 
 STUB: Final = Stub(registered("VolumeSnapshot"))
 
@@ -39,7 +39,7 @@ def snapshots_of(app: App, query: Query, volume: str = "") -> list[Any]:
     return sorted(found, key=lambda each: (not each.status.id, each.status.id, each.metadata.name))
 
 
-def progress(value: Any) -> str:
+def progress(value: volume_pb2.TaskProgress) -> str:
     """Formats a `TaskProgress`: `uploading, 12Mi of 40Mi`."""
     amounts = f"{rough_bytes(value.done_bytes)} of {rough_bytes(value.total_bytes)}" if value.total_bytes else ""
     return ", ".join(filter(None, (value.step, amounts, value.message)))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
@@ -19,10 +19,13 @@ from cloudless.ctl.resources.replica.status import away, replica_status, restart
 from cloudless.ctl.resources.workload import configuration, lifecycle
 from cloudless.ctl.resources.workload import status as verdicts
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2, types_pb2
+
 REPLICA_EVENTS_READ: Final = 1000  # of a namespace, to find those of one workload's replicas
 
 
-def describe(app: App, item: Any) -> Iterator[str]:
+def describe(app: App, item: types_pb2.Workload) -> Iterator[str]:
     now_ms, namespace, name = app.clock.now_ms(), item.metadata.namespace, item.metadata.name
     replicas = list_replicas(app, namespace=namespace, workload=name)
     events, unreachable = events_of(app, namespace, name), away(app, replicas)
@@ -44,7 +47,7 @@ def describe(app: App, item: Any) -> Iterator[str]:
     yield from workload_events(events, now_ms)
 
 
-def events_of(app: App, namespace: str, name: str) -> list[Any]:
+def events_of(app: App, namespace: str, name: str) -> list[types_pb2.Event]:
     """The newest events of a workload, oldest first: its own, and the scheduling events, warnings and errors of its
     replicas, including deleted ones."""
     found = recent_events(app, namespace, f"workload/{namespace}/{name}")
@@ -105,12 +108,12 @@ def _dependency(each: Any) -> str:
     return f"{each.workload} ({field_word(each, 'condition') or 'Started'}{', optional' if each.optional else ''})"
 
 
-def workload_events(events: Sequence[Any], now_ms: int) -> Iterator[str]:
+def workload_events(events: Sequence[types_pb2.Event], now_ms: int) -> Iterator[str]:
     cells = [[age(e.time_ms, now_ms), e.type, e.resource.rpartition("/")[2], e.description] for e in events]
     yield from block("Events", rows(["AGE", "TYPE", "OF", "DESCRIPTION"], cells))
 
 
-def _rollout(item: Any, now_ms: int) -> Iterator[str]:
+def _rollout(item: types_pb2.Workload, now_ms: int) -> Iterator[str]:
     progress = item.rollout
     phase = verdicts.rollout_phase(item)
     if not phase:
@@ -129,7 +132,7 @@ def _rollout(item: Any, now_ms: int) -> Iterator[str]:
         yield pair("Canary step", f"{min(progress.step + 1, len(steps))} of {len(steps)}")
 
 
-def _runs(item: Any, now_ms: int) -> Iterator[str]:
+def _runs(item: types_pb2.Workload, now_ms: int) -> Iterator[str]:
     """The past and upcoming runs of a job or cron, newest first."""
     if item.next_run_at_ms:
         yield pair("Next run", f"{instant(item.next_run_at_ms)} (in {span(max(0, item.next_run_at_ms - now_ms))})")
@@ -152,7 +155,7 @@ def _runs(item: Any, now_ms: int) -> Iterator[str]:
         yield pair("Indexes", f"run {indexed.number}: completed {completed}; failed {failed}")
 
 
-def _when(spec: Any) -> Iterator[str]:
+def _when(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
     """The schedule and run settings of a job or cron."""
     schedule, completion = spec.schedule, spec.completion
     if schedule.cron:
@@ -172,7 +175,7 @@ def _when(spec: Any) -> Iterator[str]:
     yield pair("Completions", text)
 
 
-def _strategy(rollout: Any) -> str:
+def _strategy(rollout: spec_pb2.Rollout) -> str:
     text = field_word(rollout, "strategy")
     if text == "RollingUpdate":
         text += f", max surge {rollout.max_surge}, max unavailable {rollout.max_unavailable}"
@@ -181,7 +184,7 @@ def _strategy(rollout: Any) -> str:
     return text
 
 
-def _templates(containers: Sequence[Any]) -> Iterator[str]:
+def _templates(containers: Sequence[spec_pb2.Container]) -> Iterator[str]:
     for container in containers:
         yield f"{container.name}:"
         yield from sources(container)

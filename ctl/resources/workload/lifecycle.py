@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.resources.describe import amounts, command, pair
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2
 
-def of_workload(spec: Any) -> Iterator[str]:
+
+def of_workload(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
     if account := _account(spec.security_context):
         yield pair("Runs as", account)
     paths = [f"{each.name}={each.host_path.path}" for each in spec.volumes if each.HasField("host_path")]
@@ -17,7 +20,7 @@ def of_workload(spec: Any) -> Iterator[str]:
         yield pair("Host paths", ", ".join(paths))
 
 
-def limits(resources: Any) -> str:
+def limits(resources: spec_pb2.Resources) -> str:
     stated = amounts(resources.limits)
     if not resources.unlimited or resources.limits.memory_bytes:
         return stated
@@ -25,7 +28,7 @@ def limits(resources: Any) -> str:
     return f"{stated}, {bounded}" if resources.limits.ListFields() else bounded
 
 
-def details(container: Any) -> Iterator[str]:
+def details(container: spec_pb2.Container) -> Iterator[str]:
     """A line for each of these fields that the container sets."""
     lines = {
         "sidecar": "yes" if container.sidecar else "",
@@ -41,14 +44,14 @@ def details(container: Any) -> Iterator[str]:
     return (pair(name, text, 2) for name, text in lines.items() if text)
 
 
-def _account(context: Any) -> str:
+def _account(context: spec_pb2.SecurityContext) -> str:
     parts = [f"{key} {name}" for key, name in (("user", context.user), ("group", context.group)) if name]
     if context.supplemental_groups:
         parts.append(f"also in {' '.join(context.supplemental_groups)}")
     return ", ".join(parts)
 
 
-def _health_check(check: Any) -> str:
+def _health_check(check: spec_pb2.HealthCheck) -> str:
     parts = [command(check.command) if check.command else "the image's HEALTHCHECK, if it has one"]
     for word, time_ms in (
         ("every", check.interval_ms),

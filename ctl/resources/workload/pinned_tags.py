@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.core.rules.image import is_pinnable, pull_policy
 from cloudless.core.spec import ImagePullPolicy, WorkloadType, all_containers
 from cloudless.ctl.app import App
 
+if TYPE_CHECKING:
+    from cloudless.deploy.writes import Outcome
+    from cloudless.manifest.documents import Manifest
 
-def note_unchecked(app: App, manifests: Iterable[Any], outcomes: Iterable[Any]) -> None:
+
+def note_unchecked(app: App, manifests: Iterable[Manifest], outcomes: Iterable[Outcome]) -> None:
     """Names the first unchanged workload whose tag is expected to move."""
     unchanged = {(each.namespace, each.name) for each in outcomes if each.changed == "unchanged"}
     for manifest in manifests:

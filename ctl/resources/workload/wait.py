@@ -65,7 +65,7 @@ def print_available(app: App, workload: types_pb2.Workload) -> None:
 def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
     """Waits until the workload is available or its rollout needs manual action. Raises as `available`."""
 
-    def settled(workload: Any) -> bool:
+    def settled(workload: types_pb2.Workload) -> bool:
         return verdicts.is_available(workload) or bool(verdicts.pending_command(workload))
 
     _until_stable(app, [key], settled, timeout_ms=timeout_ms, done=lambda workload: None)
@@ -197,7 +197,9 @@ def _warning(workload: types_pb2.Workload) -> str:
     return "" if workload.HasField("preparation") else workload.warning
 
 
-def _workloads(app: App, keys: Collection[Key], timeout_ms: int, *, on_relist: Callable[[], None]) -> Iterator[Any]:
+def _workloads(
+    app: App, keys: Collection[Key], timeout_ms: int, *, on_relist: Callable[[], None]
+) -> Iterator[control_pb2.WatchWorkloadsResponse]:
     """Changes of these workloads: watched by name where there is one, else by namespace."""
     namespaces = {namespace for namespace, _ in keys}
     options = control_pb2.ListOptions(
@@ -212,7 +214,7 @@ def _workloads(app: App, keys: Collection[Key], timeout_ms: int, *, on_relist: C
     return follow(app.client, rpc.WatchWorkloads, request, left_ms=left_ms, on_relist=on_relist)
 
 
-def _summary(left: Collection[Key], latest: dict[Key, Any]) -> str:
+def _summary(left: Collection[Key], latest: dict[Key, types_pb2.Workload]) -> str:
     if len(left) > 1:
         return f"waiting for {len(left)} workloads"
     (key,) = left
@@ -230,7 +232,9 @@ def _gone(name: str) -> CloudlessError:
     return NotFound(f"workload {name!r} was deleted while waiting", reason="WorkloadNotFound")
 
 
-def _timeout_error(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: int) -> CloudlessError:
+def _timeout_error(
+    app: App, left: Collection[Key], latest: dict[Key, types_pb2.Workload], timeout_ms: int
+) -> CloudlessError:
     """Why the workloads are not available, from their replicas."""
     from cloudless.ctl.output.times import span
 
@@ -288,7 +292,7 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
     def request(revision: int) -> Any:
         return control_pb2.WatchWorkloadsRequest(options=options, name=name, from_revision=revision)
 
-    def replicas(revision: int) -> Any:
+    def replicas(revision: int) -> control_pb2.WatchReplicasRequest:
         return control_pb2.WatchReplicasRequest(options=options, workload=name, from_revision=revision)
 
     left_ms = deadline(app.clock, timeout_ms)

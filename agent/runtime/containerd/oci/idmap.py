@@ -54,7 +54,7 @@ def ensure(users: UserNamespace) -> None:
         raise _impossible(error) from None
 
 
-def shifted(mounts: Sequence[Any], users: UserNamespace) -> Sequence[Any]:
+def shifted(mounts: Sequence[Any], users: UserNamespace) -> Sequence[types_pb2.Mount]:
     """A snapshot's mounts, id-mapped for the replica. Call `release` once they are mounted. Raises
     FailedPrecondition(reason="FeatureMissing")."""
     if len(mounts) != 1 or mounts[0].type != "overlay":

@@ -12,7 +12,10 @@ import stat
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from cloudless.agent.runtime.containerd.api import types_pb2
 
 _SYMLINKS_MAX: Final = 40  # the most links in one path, as in the kernel
 
@@ -32,7 +35,7 @@ class Entry:
 class RootFilesystem:
     """Merges layers by the rules of overlayfs (whiteouts, opaque directories). Blocks; methods raise OSError."""
 
-    def __init__(self, mounts: Sequence[Any]) -> None:
+    def __init__(self, mounts: Sequence[types_pb2.Mount]) -> None:
         self._layers: list[Path] = []
         self._opaque = "trusted.overlay.opaque"
         for mount in mounts:

@@ -104,7 +104,9 @@ async def permit(call: Call, field: str, value: Any) -> None:
     await _change(call, "ConfigureS3Bucket", request)
 
 
-async def _change(call: Call, method: str, request: Any) -> Any:
+async def _change(
+    call: Call, method: str, request: pb.ConfigureS3BucketRequest | pb.CreateS3BucketRequest | pb.DeleteS3BucketRequest
+) -> Any:
     request.access.access_key_id, request.access.bucket = call.key_id, call.request.bucket
     response = await call.buckets(method, request)
     call.backend.access.forget_bucket(key_id=call.key_id, name=call.request.bucket)

@@ -29,7 +29,7 @@ class _Listing:
     def encode(self, key: str) -> str:
         return quote(key) if self._encoding else key
 
-    async def page(self, method: str, request: Any) -> Any:
+    async def page(self, method: str, request: pb.ListObjectsRequest | pb.ListUploadsRequest) -> Any:
         await self.call.hold(self.call.backend.listings)
         request.access.CopyFrom((await self.call.bucket()).access)
         request.prefix, request.delimiter, request.limit = self.prefix, self.delimiter, max(1, self.limit)

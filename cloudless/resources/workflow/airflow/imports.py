@@ -4,15 +4,19 @@ these settings has another value. Of a secret it has only the version in which t
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from cloudless.airflow_runtime import CONNECTIONS, SETTINGS, VARIABLES
 from cloudless.airflow_runtime.names import variable_name
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import secret_pb2
+    from cloudless.core.secret import SecretEntry
 
 ANNOTATION: Final = "cloudless.dev/dag-import"
 RETIRED: Final = "retired"  # in place of a record: its project no longer defines the DAG
@@ -43,7 +47,7 @@ class Settings:
         """By the name of a secret, with those of the config map of that name."""
         return {name: {*self.config_maps.get(name, ()), *(x.key for x in self._entries(name))} for name in PREFIXES}
 
-    def _entries(self, name: str) -> Any:
+    def _entries(self, name: str) -> Sequence[secret_pb2.SecretEntry | SecretEntry]:
         return self.secrets[name].entries if name in self.secrets else ()
 
     @cached_property

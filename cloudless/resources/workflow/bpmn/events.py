@@ -121,7 +121,7 @@ def _escalation(source: Source, event: Element, definition: Element) -> Value | 
     return source.name(event, "the escalation code", code, found) if code else None
 
 
-def _label(event: Element) -> Any:
+def _label(event: Element) -> Value:
     return constant(f"the process reached the error end event {event.get('name')[:200] or event.id}")
 
 

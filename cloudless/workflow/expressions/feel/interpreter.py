@@ -120,7 +120,7 @@ class Interpreter:
             return test
         return None if tree.value and test is None else operators.passes(value, test, self._meter)
 
-    def _range(self, tree: Tree, scopes: Scopes) -> Any:
+    def _range(self, tree: Tree, scopes: Scopes) -> Range:
         start, end = self._values(tree.parts, scopes)
         return Range(start, end, *tree.value)
 
@@ -195,7 +195,7 @@ class Interpreter:
         self._meter.spend(1)
         return (tree.kind == "name" and tree.value == "partial") or any(map(self._mentions_partial, tree.parts))
 
-    def _function(self, tree: Tree, scopes: Scopes) -> Any:
+    def _function(self, tree: Tree, scopes: Scopes) -> Function:
         def call(*arguments: Any) -> Any:
             self._meter.spend(2)
             if len(arguments) != len(tree.value):

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
@@ -28,6 +28,9 @@ from cloudless.core.policy import Policy, PolicyFinding
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, Conflict
 from cloudless.observe.counters import LoopCounter
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.core.outcome import ApplyResult
 
 EVALUATIONS = LoopCounter(
     "cloudless_policy_evaluations_total",
@@ -59,7 +62,7 @@ class Admissions:
         suffix: str = "",
         erase_data: bool = False,
         beside: Sequence[PutWorkload] = (),
-    ) -> Any:
+    ) -> ApplyResult:
         """As `Backend.write`. Raises PermissionDenied (PolicyDenied) where policies deny it, and without `erase_data`
         FailedPrecondition (DataAtStake)."""
         backend = self._backend

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import airflow_pb2 as pb
@@ -34,6 +34,9 @@ from cloudless.workflow.engine.payloads.masking import mask_of
 from cloudless.workflow.engine.schedules import timetable
 from cloudless.workflow.engine.values import json_values
 
+if TYPE_CHECKING:
+    from cloudless.coordinator.core.state import State
+
 INSTANCES_MAX: Final = 20_000  # of one run
 
 
@@ -61,7 +64,7 @@ class Airflow:
             dags[0].backfill_starts_ms.extend(each.first_ms for each in kept)
         return pb.ListDagsResponse(dags=dags)
 
-    def _dag(self, version: WorkflowVersion, state: Any) -> pb.Dag:
+    def _dag(self, version: WorkflowVersion, state: State) -> pb.Dag:
         spec, triggers = workflow_pb2.WorkflowSpec.FromString(version.spec), triggers_of(self._backend, version)
         schedule, due_ms = schedules.schedule_of(version), triggers.next_due_ms
         dates = timetable.run_dates(schedule, due_ms) if due_ms and schedule and schedule.timetable else None

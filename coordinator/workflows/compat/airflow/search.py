@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.runs import tables
@@ -12,6 +12,9 @@ from cloudless.core.quick import replace
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.model.graph import Schedule
 from cloudless.workflow.engine.schedules import timetable
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import airflow_pb2
 
 LIMIT_MAX: Final = 200
 TERMS_MAX: Final = 100  # values of all conditions, and fields to order by
@@ -69,7 +72,7 @@ class Found(NamedTuple):
     row: StoredRun
 
 
-def check(request: Any) -> None:
+def check(request: airflow_pb2.SearchDagRunsRequest) -> None:
     if not 0 <= request.limit <= LIMIT_MAX or request.offset < 0:
         raise _bad(f"limit is 0 to {LIMIT_MAX}, and offset is not negative")
     texts = [text for each in request.conditions for text in each.texts]
@@ -110,7 +113,9 @@ def with_dates(found: Found, schedule: Schedule | None) -> Found:
     return found._replace(logical_date_ms=logical_ms, row=row)
 
 
-def search(view: View, namespace: str, request: Any, schedule: Schedule | None) -> tuple[list[Found], int]:
+def search(
+    view: View, namespace: str, request: airflow_pb2.SearchDagRunsRequest, schedule: Schedule | None
+) -> tuple[list[Found], int]:
     """One page, and the number of all matches. `request` has passed `check`, and `schedule` is its workflow's."""
     clauses, values = ["namespace = ?", "cause != 'inference'"], [namespace]
     if request.workflow:

@@ -20,7 +20,7 @@ from cloudless.coordinator.workloads.core.scheduler.attributes import PRESSURE, 
 from cloudless.core import unsandboxed
 from cloudless.core.containers.references import secret_names
 from cloudless.core.containers.sources import Source, sources_for
-from cloudless.core.model import CdiDevice, NodeState, RuntimeInfo, Taint, WorkloadRecord
+from cloudless.core.model import CdiDevice, Feature, NodeState, RuntimeInfo, Taint, WorkloadRecord
 from cloudless.core.nodes import gpus
 from cloudless.core.nodes.host_access import host_access_refusal, uses_host
 from cloudless.core.rules.security import (
@@ -261,7 +261,7 @@ def _runtime(spec: WorkloadSpec, *, by_policy: bool) -> Check:
         if name not in CONTAINER_CLASSES or name in _RUNTIME_OF_CLASS:
             needs[f"no runtime class {name}"] = _RUNTIME_OF_CLASS.get(name, (name,))
 
-    def check(runtimes: Any) -> str | None:
+    def check(runtimes: Sequence[RuntimeInfo]) -> str | None:
         for reason, names in needs.items():
             found = [r for r in runtimes if r.name in names]
             if any(r.available for r in found):
@@ -403,7 +403,7 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
 def _features(reasons: dict[str, str]) -> Check:
     """`reasons`: for each required feature, the reason to reject a node that lacks it."""
 
-    def check(value: Any) -> str | None:
+    def check(value: Sequence[Feature]) -> str | None:
         features = {f.name: f for f in value}
         for name, reason in reasons.items():
             found = features.get(name)

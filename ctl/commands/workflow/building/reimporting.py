@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.airflow_runtime.environment import MANIFEST_VERSION
 from cloudless.ctl.app import App
@@ -22,6 +22,9 @@ from cloudless.manifest import Parsed, parse
 from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
 from cloudless.resources.workflow.airflow import imports
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import workflow_pb2
 
 
 def reimport(app: App, names: Sequence[str]) -> list[Outcome]:
@@ -40,7 +43,7 @@ def reimport(app: App, names: Sequence[str]) -> list[Outcome]:
     return outcomes
 
 
-def _read(app: App, workflow: Any, stored: dict[str, Any]) -> Parsed:
+def _read(app: App, workflow: workflow_pb2.Workflow, stored: dict[str, workflow_pb2.Workflow]) -> Parsed:
     annotations, pinned = workflow.metadata.annotations, stored_project.image_in(workflow)
     record = imports.decoded(annotations.get(imports.ANNOTATION, ""))
     if annotations.get(imports.ANNOTATION) == imports.RETIRED:
@@ -76,7 +79,7 @@ def _read(app: App, workflow: Any, stored: dict[str, Any]) -> Parsed:
     )
 
 
-def _is_newer(app: App, workflow: Any, image: PinnedImage) -> bool:
+def _is_newer(app: App, workflow: workflow_pb2.Workflow | None, image: PinnedImage) -> bool:
     """A DAG that was applied since, from other files, must not go back."""
     other = workflow and stored_project.image_in(workflow)
     if workflow is None or (other and other.reference == image.reference):

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain, count
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from cloudless.airflow_runtime import PACKAGE, layout
 from cloudless.api import rpc
@@ -100,7 +100,7 @@ def _applied(app: App, dags: Sequence[WorkflowManifest]) -> dict[tuple[str, str]
     return {key: new if image in changed else found[key] for key, image in images.items()}
 
 
-def _variables(steps: Iterable[Any]) -> dict[str, str]:
+def _variables(steps: Iterable[workflow_pb2.WorkflowStep | WorkflowStep]) -> dict[str, str]:
     """Returns the variables of the tasks in the steps, which are messages or records."""
     containers = (each for step in steps if step.job for each in step.job.containers[:1])
     return {variable.name: variable.value for each in containers for variable in each.env}

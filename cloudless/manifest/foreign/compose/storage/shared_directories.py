@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePath, PurePosixPath
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cloudless.core.syntax.labels import BIND_DIRECTORY, COMPOSE_CONTENT, COMPOSE_DIRECTORY, COMPOSE_PROJECT
 from cloudless.manifest.foreign.compose.project import Project, digest, label_value
@@ -19,6 +19,9 @@ from cloudless.manifest.foreign.compose.values import set_entry, written
 from cloudless.manifest.foreign.reading import Writer
 from cloudless.manifest.local_work import Holds
 from cloudless.yamlfile.problem import Level
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 # Annotations. The first has the path of a directory outside its project, on the Volume or the workload that holds a
 # copy; the second has VOLUME[/SUBPATH] on a workload that shares one, so that another checkout finds it too.
@@ -163,7 +166,7 @@ def deployed(project: Project, kind: str) -> Sequence[Any]:
     return [each for each in ask(kind) if not each.deleting] if ask else ()
 
 
-def _own(project: Project, kind: str) -> list[Any]:
+def _own(project: Project, kind: str) -> list[types_pb2.Workload]:
     return [
         each
         for each in deployed(project, kind)
