@@ -98,7 +98,7 @@ class Worker:
                     log.warning("%s is delayed: %s", method, error.message)
             await asyncio.sleep(backoff.fail())
 
-    async def _serve(self, leased: Any) -> None:
+    async def _serve(self, leased: pb.BuiltinTask) -> None:
         work, lease = asyncio.create_task(self._attempt(leased)), asyncio.create_task(self._renew(leased))
         try:
             await asyncio.wait((work, lease), return_when=asyncio.FIRST_COMPLETED)
@@ -120,12 +120,12 @@ class Worker:
         finally:
             await cancel_all([work, lease])
 
-    async def _renew(self, leased: Any) -> None:
+    async def _renew(self, leased: pb.BuiltinTask) -> None:
         while True:
             await asyncio.sleep(leased.lease_ms / 3000)
             await self._call("RenewBuiltinTask", pb.RenewBuiltinTaskRequest(task=leased.task))
 
-    async def _attempt(self, leased: Any) -> pb.SettleBuiltinTaskRequest:
+    async def _attempt(self, leased: pb.BuiltinTask) -> pb.SettleBuiltinTaskRequest:
         task = Task(json_values.decode(leased.input_json), leased.task.key, leased.task.attempt)
         try:
             if leased.has_secrets:
@@ -171,7 +171,7 @@ async def outcome(task_type: str, task: Task, outside: OutboundClient, timeout_s
         task.info = {name: task.redacted(value) for name, value in task.info.items()}
 
 
-def _report(leased: Any, task: Task, result: str | Failed) -> pb.SettleBuiltinTaskRequest:
+def _report(leased: pb.BuiltinTask, task: Task, result: str | Failed) -> pb.SettleBuiltinTaskRequest:
     info = json_values.encode(task.info) if task.info else ""
     request = pb.SettleBuiltinTaskRequest(task=leased.task, info_json=info if len(info) <= INFO_BYTES_MAX else "")
     if isinstance(result, str):

@@ -9,7 +9,7 @@ from cloudless.core.syntax.labels import APP
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 
-def has_runs(workload: Any) -> bool:
+def has_runs(workload: types_pb2.Workload) -> bool:
     """Whether it is of type job or cron."""
     return workload.spec.type in (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
 
@@ -32,7 +32,7 @@ def is_stopped(workload: types_pb2.Workload) -> bool:
     return any(reason != "sleep" for reason in workload.stopped_by)
 
 
-def is_available(workload: Any) -> bool:
+def is_available(workload: types_pb2.Workload) -> bool:
     """Whether exactly the desired replicas exist, all ready and of the current generation. A job is available when its
     run has succeeded, and a cron or a sleeping workload always.
 

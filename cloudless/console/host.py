@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from aiohttp import web
 
 from cloudless.changes.finding import Finding
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 
 class Api(Protocol):
@@ -16,7 +19,7 @@ class Api(Protocol):
     async def call(
         self,
         method: str,
-        request: Any,
+        request: Message,
         *,
         request_id: str = "",
         age_ms: int = 0,

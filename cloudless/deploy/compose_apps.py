@@ -139,7 +139,7 @@ def is_one_off(workload: Any) -> bool:
     return bool(workload.metadata.labels.get(COMPOSE_ONE_OFF) == "True")
 
 
-def _predates_labels(workload: Any, service: str, model: ComposeModel) -> bool:
+def _predates_labels(workload: types_pb2.Workload, service: str, model: ComposeModel) -> bool:
     """The first release did not label the workloads of a project without `name:`."""
     is_candidate = COMPOSE_PROJECT not in workload.metadata.labels and service_of(workload) == label_value(service)
     images = {

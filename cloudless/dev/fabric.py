@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
@@ -28,6 +28,9 @@ from cloudless.dev.polling import TIMEOUT_S, poll
 from cloudless.dev.processes import ProcessId, end
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition
 from cloudless.identity.channel import error_from_rpc, open_sync_channel
+
+if TYPE_CHECKING:
+    from cloudless.identity.credentials import Credentials
 
 FIRST = "c1"
 
@@ -354,7 +357,7 @@ class LocalFabric:
         addresses = tuple(self.address(coordinator_id) for coordinator_id in self.coordinators())
         found.merge(dataclasses.replace(found.get(), coordinators=addresses)).save(self.context_file)
 
-    def _credentials(self) -> Any:
+    def _credentials(self) -> Credentials:
         return contexts.load(self.context_file).get().credentials()
 
     def _token_file(self, coordinator_id: str) -> Path:

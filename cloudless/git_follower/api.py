@@ -15,6 +15,8 @@ from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import channel_options, error_from_rpc
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from cloudless.api.v1 import app_follower_pb2
 
 TIMEOUT_S: Final = 120.0
@@ -25,7 +27,7 @@ class Api:
     """Each call has its own connection, which reaches the coordinator that the agent uses at that time. Methods raise
     CloudlessError."""
 
-    def call(self, method: str, request: Any) -> Any:
+    def call(self, method: str, request: Message) -> Any:
         with _connected() as (stub, metadata):
             return getattr(stub, method)(request, timeout=TIMEOUT_S, metadata=metadata)
 

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.spec import WorkloadSpec
 from cloudless.manifest.documents import Manifest
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2
 
 ARCH: Final = "arch"  # the node label
 
@@ -37,7 +40,9 @@ def spec_using(spec: WorkloadSpec, pinned: Mapping[str, PinnedImage]) -> Workloa
     return replace(spec, containers=containers, placement=placement)
 
 
-def deployed_images(manifest: Manifest, stored: Any | None, names: Collection[str]) -> dict[str, PinnedImage]:
+def deployed_images(
+    manifest: Manifest, stored: spec_pb2.WorkloadSpec | None, names: Collection[str]
+) -> dict[str, PinnedImage]:
     """What was last built for the images `names`. `stored` is the spec of the deployed workload."""
     if stored is None:
         return {}

@@ -21,7 +21,7 @@ from cloudless.resources.volume.model import external_location
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-    from cloudless.api.v1 import app_pb2, control_pb2, ingress_pb2, volume_pb2
+    from cloudless.api.v1 import app_pb2, control_pb2, ingress_pb2, trigger_pb2, volume_pb2
 
 _Rule = Callable[[Problem, Any, Facts], Iterator[Action]]  # with the problem's resource, or None
 _CANDIDATES_MAX: Final = 3  # more nodes than this are a choice that needs the list of nodes
@@ -155,7 +155,7 @@ def _of_upgrade(problem: Problem, _: Any, facts: Facts) -> Iterator[Action]:
     yield _call("Cancel the upgrade", "CancelUpgrade", {}, "The machines keep the versions that they have now.")
 
 
-def _of_workflow(problem: Problem, pipeline: Any, _: Facts) -> Iterator[Action]:
+def _of_workflow(problem: Problem, pipeline: trigger_pb2.Pipeline, _: Facts) -> Iterator[Action]:
     if problem.reason == "LastRunFailed":
         request = {"namespace": problem.namespace, "id": str(pipeline.failed_run)}
         yield _call("Rerun", "RerunWorkflowRun", request, "The steps that failed or did not finish run again.")

@@ -13,6 +13,8 @@ from cloudless.problems.model import Facts, Problem
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
+    from cloudless.api.v1 import ingress_pb2
+
 
 def completed(problems: Iterable[Problem], facts: Facts) -> list[Problem]:
     if not (problems := list(problems)):
@@ -45,7 +47,7 @@ def _completed(problem: Problem, resource: Any, facts: Facts) -> Problem:
     )
 
 
-def _routes(ingress: Any) -> str:
+def _routes(ingress: ingress_pb2.Ingress) -> str:
     """The names of the ingresses that a proxy's labels become end in a digest."""
     routes = list(dict.fromkeys(rule.host + rule.path.rstrip("/") for rule in ingress.spec.rules if rule.host))
     return f"{routes[0]} and {len(routes) - 1} more" if len(routes) > 1 else "".join(routes)

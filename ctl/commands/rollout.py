@@ -146,7 +146,9 @@ def _document(name: str, namespace: str, revision: types_pb2.WorkloadRevision) -
     return manifest(Metadata(name, namespace), from_proto(revision.spec, WorkloadSpec))
 
 
-def _print_history(app: App, revisions: list[types_pb2.WorkloadRevision], workload: Any, no_headers: bool) -> None:
+def _print_history(
+    app: App, revisions: list[types_pb2.WorkloadRevision], workload: types_pb2.Workload, no_headers: bool
+) -> None:
     now_ms = app.clock.now_ms()
     rows = []
     for kept in revisions:

@@ -75,7 +75,7 @@ class Resource:
     def namespaced(self) -> bool:
         return self.kind.namespaced
 
-    def full_name(self, item: Any) -> str:
+    def full_name(self, item: Message) -> str:
         return f"{self.singular}/{self.name(item)}"
 
     def table(

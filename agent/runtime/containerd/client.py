@@ -13,7 +13,7 @@ import math
 import time
 import uuid
 from collections.abc import AsyncGenerator, AsyncIterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import grpc
 import grpc.aio
@@ -47,6 +47,9 @@ from cloudless.errors import (
     ResourceExhausted,
     Unavailable,
 )
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 log = structlog.get_logger(__name__)
 
@@ -144,7 +147,7 @@ class Client:
         named = (("containerd-namespace", self.namespace),)
         return (*named, ("containerd-lease", lease)) if lease else named
 
-    async def call(self, method: Any, request: Any, *, timeout: float | None = CALL_TIMEOUT_S) -> Any:
+    async def call(self, method: Any, request: Message, *, timeout: float | None = CALL_TIMEOUT_S) -> Any:
         """One unary call. `timeout` in seconds; None: no limit. Raises CloudlessError."""
         if self.is_closed:  # gRPC would raise its own error type
             raise Unavailable("the connection to containerd was closed", reason="RuntimeUnavailable")
@@ -155,7 +158,7 @@ class Client:
             raise translate(error, deadline_s=deadline_s) from None
 
     async def stream(
-        self, method: Any, request: Any, *, timeout: float | None = CALL_TIMEOUT_S
+        self, method: Any, request: Message, *, timeout: float | None = CALL_TIMEOUT_S
     ) -> AsyncGenerator[Any, None]:
         """The messages of one server stream. Raises CloudlessError."""
         deadline_s = _deadline_s(timeout)

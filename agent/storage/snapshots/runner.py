@@ -10,7 +10,7 @@ import sys
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 import structlog
@@ -32,6 +32,9 @@ from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.release.parts import AWS
 from cloudless.resources.bucket.snapshots import snapshot_name
 from cloudless.s3.endpoint import S3Location
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import bucket_pb2
 
 log = structlog.get_logger(__name__)
 
@@ -166,7 +169,7 @@ async def _worker() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamW
             await asyncio.to_thread(process.wait)
 
 
-def _job(begun: pb.BeginBucketSnapshotResponse, bucket: Any) -> Job:
+def _job(begun: pb.BeginBucketSnapshotResponse, bucket: bucket_pb2.Bucket) -> Job:
     named = ("endpoint", "bucket", "access_key_id", "secret_access_key", "prefix", "region", "ca_pem")
     name, run = bucket.metadata.name, begun.snapshots
     about = About(

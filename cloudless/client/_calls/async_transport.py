@@ -55,7 +55,7 @@ class AsyncTransport(Router):
         self,
         service: str,
         method: str,
-        request: Any,
+        request: Message,
         *,
         write: bool = False,
         timeout_ms: int | None = None,

@@ -88,7 +88,7 @@ class Consumer:
             report = await self._attempt(leased)
             leased = None if report is None else await self._report(leased.id, report)
 
-    async def _attempt(self, leased: Any) -> Report | None:
+    async def _attempt(self, leased: task_pb2.WorkerTask) -> Report | None:
         """None: the result is no longer wanted."""
         task, handler = _task_of(leased), self._subscription.handler
         running = asyncio.create_task(_handlers.attempt(handler, task))

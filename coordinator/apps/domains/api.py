@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import exposure_pb2 as pb
@@ -55,6 +55,9 @@ from cloudless.resources.ingress.authentication import IngressLogin
 from cloudless.resources.ingress.hosts import hosts_of
 from cloudless.resources.ingress.model import ACME, Ingress, IngressSpec
 from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.core.spec import Metadata
 
 EXPOSURES_MAX: Final = 5000
 _PORT_MAX: Final = 65_535
@@ -205,7 +208,7 @@ def _why_idle(state: State, routes: Sequence[Way]) -> str:
     return ""
 
 
-def _app(stage: Stage, namespace: str, name: str) -> tuple[Any, members.Members]:
+def _app(stage: Stage, namespace: str, name: str) -> tuple[Metadata, members.Members]:
     """Returns its metadata and its resources."""
     app = find_app(stage.state, namespace, name).metadata
     return app, members.owned(members.resources_in(stage.state, namespace), app)

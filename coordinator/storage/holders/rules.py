@@ -5,7 +5,7 @@ from __future__ import annotations
 import bisect
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
@@ -16,6 +16,9 @@ from cloudless.core.model import Node, NodeState
 from cloudless.core.quick import replace
 from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE, StorageNode
 from cloudless.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import storage_pb2
 
 GONE_AFTER_MS: Final = 4 * 3_600_000
 NODE_ABSENT_MS: Final = 60_000  # covers a session whose coordinator died before it could record the end
@@ -49,7 +52,9 @@ def is_absent(node: Node, now_ms: int) -> bool:
     return away or not node.device.has_feature(STORAGE_FEATURE)
 
 
-def reported(node: Node, request: Any, *, coordinator_id: str, probe: tuple[str, ...]) -> StorageNode:
+def reported(
+    node: Node, request: storage_pb2.ConnectStorageRequest, *, coordinator_id: str, probe: tuple[str, ...]
+) -> StorageNode:
     """What may be recorded of a `ConnectStorageRequest`. Raises InvalidArgument."""
     valid = (
         all(_WORD.fullmatch(word) for word in (request.disk_id, request.machine, request.refusing))

@@ -163,7 +163,7 @@ class HumanTaskService:
         return pb.DecideHumanTaskResponse(step=done.answer.partition(" ")[2], phase=done.run.header.phase.value)
 
 
-def _attempt(request: Any) -> workers.Attempt:
+def _attempt(request: pb.CompleteTaskRequest | pb.FailTaskRequest | pb.RenewTaskRequest) -> workers.Attempt:
     task = request.id
     number = in_range(task.attempt, "attempt", 2**31)
     return workers.Attempt(namespace_or_default(request.namespace), task.run_id, task.token, number, task.key)

@@ -41,7 +41,7 @@ class GatewayAccess(NamedTuple):
     public: bool = False  # a public CA certifies the gateway, so clients need no bundle
 
 
-def obtain(app: App, request: Any, *, endpoint: str) -> GatewayAccess:
+def obtain(app: App, request: bucket_pb2.IssueBucketKeyRequest, *, endpoint: str) -> GatewayAccess:
     """Takes an IssueBucketKeyRequest. Raises FailedPrecondition (NoGateway), Unavailable (GatewayUnreachable)."""
     if endpoint:
         _check(endpoint)

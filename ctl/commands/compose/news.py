@@ -13,6 +13,7 @@ from cloudless.ctl.resources.app.audiences import audience_lines
 from cloudless.ctl.resources.volume.summary import protection_notes
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
     from cloudless.manifest import Problem
 
 NOTED: Final = "compose.cloudless.dev/noted"  # annotation of an app: digests of the warnings about its files
@@ -39,7 +40,7 @@ class News:
         self._digests.add(digest := _digest(warning))
         return digest not in self._noted.split()
 
-    def is_new_orphan(self, workload: Any) -> bool:
+    def is_new_orphan(self, workload: types_pb2.Workload) -> bool:
         if self._record is None or not self._record.history:
             return True
         members = self._record.history[-1].members

@@ -230,7 +230,7 @@ class _Uploads:
         work = importer.Import(target, source, may_replace=_UPLOADING in volume.metadata.annotations)
         self._app.note(work.summary(work.run()))
 
-    def _copy_to_earlier_release(self, each: VolumeUpload, volume: Any) -> None:
+    def _copy_to_earlier_release(self, each: VolumeUpload, volume: volume_pb2.PersistentVolume) -> None:
         volume.metadata.annotations[_UPLOADING] = "true"
         self._target(each).put(volume, size_bytes=volume.spec.size_bytes)
         source = f"{each.directory}/." if each.directory.is_dir() else str(each.directory)

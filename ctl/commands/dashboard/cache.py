@@ -54,7 +54,7 @@ class ResourceCache:
         with self._lock:
             self._named[resource.plural] = set()
 
-    def put(self, resource: Resource, item: Any) -> None:
+    def put(self, resource: Resource, item: Message) -> None:
         with self._lock:
             key, table = key_of(resource, item), self._tables[resource.plural]
             table[key] = item

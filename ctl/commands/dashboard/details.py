@@ -19,10 +19,12 @@ from cloudless.ctl.terminal.terminal import sanitize
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from cloudless.api.v1 import control_pb2, types_pb2
 
 
-def text(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> str:
+def text(app: App, resource: Resource, item: Message, replicas: Sequence[Any]) -> str:
     """The full description of a resource. `replicas` are all known replicas. API errors are included in the text, not
     raised."""
     return sanitize("\n".join(_lines(app, resource, item, replicas)))

@@ -105,5 +105,5 @@ def _is_within(one: Audience, other: Audience) -> bool:
     return replace(one, password_secret=one.password_secret and other.password_secret).is_within(other)
 
 
-def _is_on_shared_network(project: str, spec: Any) -> bool:
+def _is_on_shared_network(project: str, spec: ingress_pb2.IngressSpec) -> bool:
     return any(not each.startswith(f"{project}_") for each in spec.proxy.networks)

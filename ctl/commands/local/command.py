@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -31,6 +31,9 @@ from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.node.wait import node_ready
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.resources.ingress.model import INGRESS_LABEL
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
 
 _READY_MS: Final = 120_000
 _NEXT_STEPS: Final = """\
@@ -325,7 +328,7 @@ def _report(app: App, computer: Computer, target: LocalInstallation, plan: prefl
     return {"ports": [port.rule for port in ports], "warnings": [f"{text}; {remedy}" for text, remedy in warnings]}
 
 
-def _obstacles(app: App, node: Any) -> Iterator[tuple[str, str]]:
+def _obstacles(app: App, node: types_pb2.Node) -> Iterator[tuple[str, str]]:
     if reason := node.device.owner.not_accepting_reason:
         remedy = batch.REMEDIES.get(reason, "cloudless-agent owner show")
         yield f"this computer takes no work now ({reason})", f"its owner's terms decide that; run: {remedy}"

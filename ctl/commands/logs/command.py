@@ -386,7 +386,7 @@ class LogReader:
             request.since_ms = app.clock.monotonic_ms() - heard_ms + (_OVERLAP_MS if tail.begun else 1)
             tail.resume()
 
-    def _open(self, request: Any) -> Iterator[Any]:
+    def _open(self, request: Any) -> Iterator[control_pb2.LogsResponse]:
         messages, self._cancel = rpc.Logs(self._app.client, request)
         if self._stopped:
             self._cancel()

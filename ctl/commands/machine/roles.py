@@ -122,7 +122,7 @@ class Recovery:
             fabric_restore.FabricRestore(app, self.target).run(takes_over=takes_over)
 
 
-def members(app: App) -> list[Any]:
+def members(app: App) -> list[control_pb2.CoordinatorView]:
     """The CoordinatorView of each coordinator, with the removed ones."""
     return list(rpc.GetStatus(app.client, control_pb2.GetStatusRequest()).coordinators)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -83,7 +83,7 @@ def change(
     show_settings(app, answer.secret)
 
 
-def kept_expiry_ms(app: App, secret: Any) -> int:
+def kept_expiry_ms(app: App, secret: secret_pb2.Secret) -> int:
     """Returns the expiry of new values. One that has passed would make them unusable."""
     if 0 < secret.expires_at_ms <= app.clock.now_ms():
         app.note("warning: the secret had expired, and its new values never do; to change that, give --expires")

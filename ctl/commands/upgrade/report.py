@@ -61,7 +61,7 @@ def summary(status: pb.UpgradeStatus) -> list[str]:
     return [*lines, f"backup: {upgrade.backup}"] if upgrade.backup else lines
 
 
-def follow(app: App, status: pb.UpgradeStatus, *, timeout_ms: int) -> Any:
+def follow(app: App, status: pb.UpgradeStatus, *, timeout_ms: int) -> pb.UpgradeStatus:
     """Notes each change, and returns the status when the upgrade is no longer in progress. It outlasts the restarts
     of the coordinators. Raises DeadlineExceeded, and FailedPrecondition if another upgrade replaces it."""
     end_ms, release = app.clock.monotonic_ms() + timeout_ms, status.upgrade.release

@@ -105,7 +105,7 @@ def _chosen(app: App, node: str, app_name: str) -> list[Any]:
 
 
 def _plan(
-    app: App, template: pb.TransferVolumeRequest, volumes: Sequence[Any]
+    app: App, template: pb.TransferVolumeRequest, volumes: Sequence[volume_pb2.PersistentVolume]
 ) -> tuple[list[pb.TransferVolumeRequest], list[str]]:
     """One request for each group of volumes that are used together, and why the others cannot fail over."""
     requests, covered, refused = [], set[tuple[str, str]](), dict[tuple[str, str], str]()

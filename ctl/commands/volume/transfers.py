@@ -102,7 +102,9 @@ def cancel(app: App, *, name: Volume) -> None:
     app.print(f"volume/{name} unchanged: its transfer was cancelled")
 
 
-def run(app: App, requests: Sequence[Any], *, confirmed: bool, wait: bool, timeout: str, format: str) -> None:
+def run(
+    app: App, requests: Sequence[pb.TransferVolumeRequest], *, confirmed: bool, wait: bool, timeout: str, format: str
+) -> None:
     """Begins all transfers, which are of one kind, before it waits for any."""
     timeout_ms, now_ms = duration_ms(timeout, "--timeout"), app.clock.now_ms()
     members, unconfirmed = [], []
@@ -185,7 +187,7 @@ def ended(app: App, started: Any, timeout_ms: int) -> Any:
     """Raises FailedPrecondition (TransferFailed), DeadlineExceeded."""
     name, transfer_id = started.metadata.name, started.status.transfer.id
 
-    def doing(volume: Any) -> str:
+    def doing(volume: volume_pb2.PersistentVolume) -> str:
         transfer = volume.status.transfer
         return activity(transfer, app.clock.now_ms()) if transfer.id == transfer_id and is_running(transfer) else ""
 

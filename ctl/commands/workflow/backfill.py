@@ -101,19 +101,19 @@ def _listed(app: App, name: str) -> Sequence[Any]:
     return list(rpc.ListBackfills(app.client, request).backfills)
 
 
-def _show(app: App, backfills: Sequence[Any], format: str) -> None:
+def _show(app: App, backfills: Sequence[pb.Backfill], format: str) -> None:
     values, rows = map(formats.plain, backfills), [_row(each) for each in backfills]
     formats.print_list(app, format, values, _HEADER, rows, empty="the workflow has no backfills")
     for each in (each for each in backfills if each.message and format == "table"):
         app.note(f"warning: backfill {each.id} of workflow/{each.workflow}: {each.message}")
 
 
-def _row(each: Any) -> tuple[object, ...]:
+def _row(each: pb.Backfill) -> tuple[object, ...]:
     counts = (each.total, each.started, each.active, each.failed, each.skipped)
     return (each.id, each.state, instant(each.from_ms), instant(each.to_ms), *counts, each.actor)
 
 
-def _summary(each: Any) -> str:
+def _summary(each: pb.Backfill) -> str:
     counts = f"{each.total} due times, {each.started} runs started, {each.failed} failed, {each.skipped} skipped"
     return f"backfill {each.id} of workflow/{each.workflow} {each.state.lower()}: {counts}"
 
@@ -137,7 +137,7 @@ def _wait(app: App, found: Any, timeout_ms: int | None) -> Any:
     return found
 
 
-def _finish(app: App, found: Any, format: str) -> None:
+def _finish(app: App, found: pb.Backfill, format: str) -> None:
     _report(app, found, format)
     if found.state != "Completed" or found.failed:
         cause = found.message or (f"{found.failed} runs did not succeed" if found.failed else "it was cancelled")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import app_pb2
 from cloudless.core.syntax.labels import APP as APP_LABEL
@@ -18,6 +18,9 @@ from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_git_pb2
 
 HISTORY_HEADINGS: Final = ("REVISION", "AGE", "BY", "CAUSE", "COMMIT", "OUTCOME")
 
@@ -45,7 +48,7 @@ def _outcome(revision: app_pb2.AppRevision) -> str:
     return ": ".join(filter(None, (revision.outcome, revision.failure))) or "-"
 
 
-def _commit(commit: Any) -> str:
+def _commit(commit: app_git_pb2.AppCommit) -> str:
     return f"{commit.id[:8]} {commit.subject}".strip() or "-"
 
 
@@ -93,7 +96,7 @@ def _member(member: app_pb2.AppMember, present: Container[tuple[str, str]]) -> s
     return f"{member.kind.lower()}/{member.name}{' (not deployed)' if is_gone else ''}"
 
 
-def _describe(app: App, item: Any) -> Iterator[str]:
+def _describe(app: App, item: app_pb2.App) -> Iterator[str]:
     from cloudless.ctl.resources.app.audiences import audience_lines
     from cloudless.ctl.resources.app.git import git_lines
 

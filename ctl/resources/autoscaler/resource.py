@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import chain, repeat
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -16,6 +16,9 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import autoscaler_pb2
+
 
 def _targets(autoscaler: Any) -> str:
     from cloudless.resources.autoscaler.model import UNKNOWN, describe_use, metrics_of
@@ -23,15 +26,15 @@ def _targets(autoscaler: Any) -> str:
     return ", ".join(map(describe_use, metrics_of(autoscaler.spec), chain(autoscaler.status.current, repeat(UNKNOWN))))
 
 
-def _least(spec: Any) -> int:
+def _least(spec: autoscaler_pb2.AutoscalerSpec) -> int:
     return 0 if spec.sleep_after_ms else spec.min_replicas or 1
 
 
-def _replicas(autoscaler: Any) -> str:
+def _replicas(autoscaler: autoscaler_pb2.Autoscaler) -> str:
     return str(autoscaler.status.replicas) if autoscaler.status.replicas else ""
 
 
-def _rules(rules: Any) -> str:
+def _rules(rules: autoscaler_pb2.ScalingRules) -> str:
     parts = [f"{each.replicas or f'{each.percent}%'} per {span(each.period_ms)}" for each in rules.policies]
     if rules.select:
         parts.append(f"select {rules.select}")
@@ -40,7 +43,7 @@ def _rules(rules: Any) -> str:
     return ", ".join(parts) or "default"
 
 
-def _describe(app: App, autoscaler: Any) -> Iterator[str]:
+def _describe(app: App, autoscaler: autoscaler_pb2.Autoscaler) -> Iterator[str]:
     metadata, spec, status, now_ms = autoscaler.metadata, autoscaler.spec, autoscaler.status, app.clock.now_ms()
     yield from metadata_lines(autoscaler)
     yield pair("Workload", spec.workload)

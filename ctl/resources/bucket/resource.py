@@ -85,7 +85,7 @@ def _expiry(rule: bucket_pb2.ExpiryRule) -> str:
     return f"{scope}: {what}" + (" (disabled)" if rule.disabled else "")
 
 
-def _audience(bucket: Any) -> str:
+def _audience(bucket: bucket_pb2.Bucket) -> str:
     from cloudless.exposure.audience import of_bucket
 
     access = bucket.spec.public_access

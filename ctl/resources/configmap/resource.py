@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
@@ -15,6 +15,9 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import configmap_pb2
+
 _PREVIEW_LENGTH_MAX: Final = 60
 
 
@@ -24,7 +27,7 @@ def _preview(text: str) -> str:
     return "".join(c if c.isprintable() else repr(c)[1:-1] for c in shown) + ("..." if shown != text else "")
 
 
-def _describe(app: App, config_map: Any) -> Iterator[str]:
+def _describe(app: App, config_map: configmap_pb2.ConfigMap) -> Iterator[str]:
     spec = config_map.spec
     yield from metadata_lines(config_map)
     yield pair("Immutable", "yes" if spec.immutable else "no")

@@ -47,7 +47,7 @@ def _workflows(app: App, bundle: Bundle) -> list[Any]:
     return [rpc.GetWorkflow(app.client, request).workflow for request in requests]
 
 
-def _recorded(workflow: Any) -> Terms | None:
+def _recorded(workflow: workflow_pb2.Workflow) -> Terms | None:
     try:
         found = msgspec.json.decode(workflow.metadata.annotations.get(ANNOTATION, ""), type=Terms)
     except msgspec.DecodeError:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -13,12 +13,15 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import disruptionbudget_pb2
+
 
 def _selector(budget: Any) -> str:
     return selector(budget.spec.selector) or "all replicas"
 
 
-def _describe(_app: App, budget: Any) -> Iterator[str]:
+def _describe(_app: App, budget: disruptionbudget_pb2.DisruptionBudget) -> Iterator[str]:
     spec, status = budget.spec, budget.status
     yield from metadata_lines(budget)
     yield pair("Selector", _selector(budget))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, to_yaml
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 _STUB: Final = Stub(registered("Policy"))
 
 
-def scope(policy: Any) -> str:
+def scope(policy: policy_pb2.Policy) -> str:
     return policy.metadata.namespace or "fabric"
 
 
-def effects(policy: Any) -> str:
+def effects(policy: policy_pb2.Policy) -> str:
     """`deny`, or `allow,deny`."""
     return ",".join(sorted({field_word(rule, "effect").lower() for rule in policy.spec.rules}))
 

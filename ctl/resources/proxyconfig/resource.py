@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api import rpc
 from cloudless.ctl.app import App
@@ -13,8 +13,11 @@ from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import proxyconfig_pb2
 
-def _serves(spec: Any) -> str:
+
+def _serves(spec: proxyconfig_pb2.ProxyConfigSpec) -> str:
     if spec.removed:
         return f"nothing until {spec.removed} is deployed again"
     if not spec.program:

@@ -72,7 +72,7 @@ def _ports(service: service_pb2.Service) -> str:
     return ",".join([*listed, "all"] if service.spec.all_ports else listed)
 
 
-def selects(service: Any) -> str:
+def selects(service: service_pb2.Service) -> str:
     """The service's backends, such as `workload/web`, `app=web` or `workload/v1 (90), workload/v2 (10)`."""
     if service.spec.external_name:
         return str(service.spec.external_name)
@@ -90,7 +90,7 @@ def _selected(spec: Any) -> str:
     return ",".join(f"{label}={value}" for label, value in sorted(spec.selector.items()))
 
 
-def _describe(app: App, service: Any) -> Iterator[str]:
+def _describe(app: App, service: service_pb2.Service) -> Iterator[str]:
     yield from metadata_lines(service)
     yield pair("DNS name", name(service))
     if service.spec.aliases:
@@ -130,12 +130,12 @@ def _describe(app: App, service: Any) -> Iterator[str]:
         yield from block("Cannot reach", list(service.obstacles))
 
 
-def _endpoint(endpoint: Any) -> str:
+def _endpoint(endpoint: service_pb2.ServiceEndpoint) -> str:
     notes = ", ".join(filter(None, (endpoint.hostname, "not ready" * endpoint.not_ready)))
     return f"{endpoint.replica_id} ({notes})" if notes else endpoint.replica_id or "outside"
 
 
-def _targets(service: Any, endpoint: Any) -> str:
+def _targets(service: service_pb2.Service, endpoint: Any) -> str:
     missing = [p.target_port for p, number in zip(service.spec.ports, endpoint.ports, strict=True) if not number]
     numbers = ",".join(str(number) for number in endpoint.ports if number)
     return f"{numbers} (it has no port {', '.join(missing)})" if missing else numbers

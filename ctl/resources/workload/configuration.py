@@ -25,7 +25,7 @@ def container_configuration(container: spec_pb2.Container) -> Iterator[str]:
         )
 
 
-def volumes(spec: Any) -> Iterator[str]:
+def volumes(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
     if spec.volumes:
         yield from block("Volumes", rows(("NAME", "KIND", "SOURCE"), [(v.name, *_volume(v)) for v in spec.volumes]))
 

@@ -104,7 +104,7 @@ def spec_and_status(item: Any, now_ms: int) -> Iterator[str]:
     yield from configuration.volumes(spec)
 
 
-def _dependency(each: Any) -> str:
+def _dependency(each: spec_pb2.Dependency) -> str:
     return f"{each.workload} ({field_word(each, 'condition') or 'Started'}{', optional' if each.optional else ''})"
 
 
@@ -202,7 +202,7 @@ def _templates(containers: Sequence[spec_pb2.Container]) -> Iterator[str]:
         yield from configuration.container_configuration(container)
 
 
-def probe(message: Any) -> str:
+def probe(message: spec_pb2.Probe) -> str:
     """`http :http/ every 1s, timeout 1s, 3 failures`."""
     what = "none"
     if message.HasField("http"):

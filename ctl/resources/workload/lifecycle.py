@@ -64,7 +64,7 @@ def _health_check(check: spec_pb2.HealthCheck) -> str:
     return ", ".join([*parts, f"{check.retries} failures"] if check.retries else parts)
 
 
-def _hook(hook: Any) -> str:
+def _hook(hook: spec_pb2.Hook) -> str:
     if hook.HasField("exec"):
         return f"exec {command(hook.exec.command)}"
     if hook.HasField("http"):

@@ -30,7 +30,7 @@ async def _call(exchange: Exchange, method: str, **fields: Any) -> Any:
     return await exchange.call(_TRIGGERS + method, request)
 
 
-def _backfill(dag_id: str, found: Any) -> views.Body:
+def _backfill(dag_id: str, found: trigger_pb2.Backfill) -> views.Body:
     return {
         **dict.fromkeys(("dag_id", "dag_display_name"), dag_id),
         **dict.fromkeys(("created_at", "updated_at"), views.time(found.created_ms)),
@@ -93,7 +93,7 @@ async def cancel_backfill(exchange: Exchange) -> Reply:
     return Reply(_backfill(dag_id, answer.backfill))
 
 
-async def _assets(exchange: Exchange, datasets: Sequence[Any]) -> list[views.Body]:
+async def _assets(exchange: Exchange, datasets: Sequence[lineage_pb2.Dataset]) -> list[views.Body]:
     graphs = {}
     for name in {step.workflow for each in datasets for step in (*each.writers, *each.readers)}:
         request = workflow_pb2.GetWorkflowVersionRequest(namespace=exchange.namespace, name=name)
@@ -107,7 +107,7 @@ def _task(step: Any, found: graph.Graph) -> views.Body:
     return {"dag_id": dag_id, "task_id": identity.task_id(node) if node else step.step}
 
 
-def _asset(dataset: Any, graphs: Mapping[str, graph.Graph]) -> views.Body:
+def _asset(dataset: lineage_pb2.Dataset, graphs: Mapping[str, graph.Graph]) -> views.Body:
     times = dict.fromkeys(("created_at", "updated_at"), views.time(dataset.last_write.time_ms))
     tasks = {"producing_tasks": dataset.writers, "consuming_tasks": dataset.readers}
     return {

@@ -85,7 +85,7 @@ def _page(query: Query, instances: list[tuple[Any, list[Any]]]) -> Reply:
     return Reply({"task_instances": listed, "total_entries": total, **views.NO_CURSORS})
 
 
-def _row(found: Any, each: Any, position: int) -> dict[str, Any]:
+def _row(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance, position: int) -> dict[str, Any]:
     return {
         "of": (found, each),
         "id": position,
@@ -166,7 +166,7 @@ async def _job_log(exchange: Exchange, found: Any, wanted: Any) -> list[str]:
     return [*notes, *lines[-LOG_LINES_MAX:]]
 
 
-def _xcoms(each: Any) -> dict[str, Any]:
+def _xcoms(each: airflow_pb2.TaskInstance) -> dict[str, Any]:
     output = json_values.decode(each.output_json or json_values.NULL)
     if each.from_file:
         return output["xcom"] if isinstance(output, dict) and isinstance(output.get("xcom"), dict) else {}

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import uuid
 from datetime import timedelta
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.resources.workflow.airflow import identity
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.model.graph import Graph, Node, Trigger
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.expressions.iso8601 import EPOCH
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import airflow_pb2, run_pb2
 
 Body = dict[str, Any]
 
@@ -56,11 +59,11 @@ def _names(dag_id: str) -> Body:
     return {"dag_id": dag_id, "dag_display_name": dag_id}
 
 
-def tags(dag: Any) -> list[str]:
+def tags(dag: airflow_pb2.Dag) -> list[str]:
     return [f"{name}={value}" if value else name for name, value in sorted(dag.labels.items())]
 
 
-def dag(namespace: str, found: Any) -> Body:
+def dag(namespace: str, found: airflow_pb2.Dag) -> Body:
     path, due = f"workflow/{namespace}/{found.name}", time(found.next_due_ms or None)
     return {
         **_names(found.dag_id),
@@ -139,7 +142,7 @@ def logical_date_ms(found: Any) -> int | None:
     return found.logical_date_ms if found.HasField("logical_date_ms") else None
 
 
-def run_after_ms(found: Any) -> int:
+def run_after_ms(found: airflow_pb2.DagRun) -> int:
     return int(found.run.date_ms if found.run_type in ("scheduled", "backfill") else found.run.created_ms)
 
 
@@ -147,11 +150,11 @@ def _dates(found: Any) -> Body:
     return {"logical_date": time(logical_date_ms(found)), "run_after": time(run_after_ms(found))}
 
 
-def _version(found: Any) -> Body:
+def _version(found: airflow_pb2.DagRun) -> Body:
     return version(found.dag_id, found.run, found.version_created_ms)
 
 
-def version(dag_id: str, run: Any, created_ms: int) -> Body:
+def version(dag_id: str, run: run_pb2.WorkflowRun, created_ms: int) -> Body:
     """`run` is a run of the version, or the version itself."""
     return {
         **_names(dag_id),
@@ -164,7 +167,7 @@ def version(dag_id: str, run: Any, created_ms: int) -> Body:
     }
 
 
-def dag_run(found: Any) -> Body:
+def dag_run(found: airflow_pb2.DagRun) -> Body:
     run, dates = found.run, _dates(found)
     given = json_values.decode(run.input_json or json_values.NULL)
     partition = given.get("partitionKey") if isinstance(given, dict) else None
@@ -187,7 +190,7 @@ def dag_run(found: Any) -> Body:
     }
 
 
-def instance(found: Any, each: Any) -> Body:
+def instance(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance) -> Body:
     began = time(each.started_ms) if each.started_ms and each.try_number else None
     return {
         **_names(found.dag_id),
@@ -218,7 +221,7 @@ def instance(found: Any, each: Any) -> Body:
     }
 
 
-def xcom(found: Any, each: Any, key: str) -> Body:
+def xcom(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance, key: str) -> Body:
     return {
         **_names(found.dag_id),
         **_dates(found),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.camunda import keys, searching, visits
@@ -12,6 +12,9 @@ from cloudless.coordinator.workflows.compat.camunda.fields import TENANT, date
 from cloudless.coordinator.workflows.compat.camunda.searching import Item
 from cloudless.errors import NotFound
 from cloudless.workflow.engine.model.run import ROOT_TOKEN
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import visit_pb2
 
 _OF_PROCESS: Final = ("processDefinitionId", "processDefinitionKey", "processInstanceKey")
 _STATES: Final = {"open": "ACTIVE", "Queued": "ACTIVE", "Running": "ACTIVE"} | dict.fromkeys(
@@ -22,7 +25,7 @@ _BPMN: Final = re.compile(r"[a-z][A-Za-z]*(Task|Event|Gateway|Activity|SubProces
 _SCOPE: Final = "elementInstanceScopeKey"  # a filter, but no field of a result
 
 
-def _process(run: Any) -> Item:
+def _process(run: visit_pb2.RunVisits) -> Item:
     return {
         "processDefinitionId": run.process.id,
         "processDefinitionKey": str(run.run.version),
@@ -32,7 +35,7 @@ def _process(run: Any) -> Item:
     }
 
 
-def _root(run: Any) -> Item:
+def _root(run: visit_pb2.RunVisits) -> Item:
     return _process(run) | {
         "elementInstanceKey": str(run.run.id),
         _SCOPE: None,
@@ -47,7 +50,7 @@ def _root(run: Any) -> Item:
     }
 
 
-def _element(run: Any, visit: Any) -> Item:
+def _element(run: Any, visit: visit_pb2.StepVisit) -> Item:
     """The steps of a workflow in YAML have the type UNKNOWN."""
     kind = re.sub(r"(?=[A-Z])", "_", visit.element).upper() if _BPMN.fullmatch(visit.element) else "UNKNOWN"
     return _process(run) | {
@@ -92,7 +95,7 @@ async def search(exchange: Exchange) -> Reply:
     return Reply(answer | {"items": list(map(_published, answer["items"]))})
 
 
-def _job_state(visit: Any) -> str:
+def _job_state(visit: visit_pb2.StepVisit) -> str:
     if visit.state in ("succeeded", "cancelled", "skipped"):
         return "COMPLETED" if visit.state == "succeeded" else "CANCELED"
     if visit.state == "open" and visit.status not in ("incident", "backoff"):
@@ -100,7 +103,7 @@ def _job_state(visit: Any) -> str:
     return "FAILED" if visit.error.code in ("", "WorkerError") else "ERROR_THROWN"
 
 
-def _job(run: Any, visit: Any) -> Item:
+def _job(run: Any, visit: visit_pb2.StepVisit) -> Item:
     key, state = keys.inner(run.run.id, visit.token), _job_state(visit)
     return _process(run) | {
         **dict.fromkeys(("deniedReason", "isDenied", "businessId")),

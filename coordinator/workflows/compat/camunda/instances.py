@@ -93,7 +93,7 @@ async def _output(exchange: Exchange, run_id: int, timeout_ms: int) -> str:
     return str(run.output_json)
 
 
-def _instance(run: Any, definition: Definition) -> Item:
+def _instance(run: pb.WorkflowRun, definition: Definition) -> Item:
     unknown = ("processDefinitionVersionTag", "suspendedDate", "parentElementInstanceKey", "businessId")
     return {
         **definition.fields,

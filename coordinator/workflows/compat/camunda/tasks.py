@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import task_pb2 as pb
@@ -26,6 +26,9 @@ from cloudless.resources.workflow.bpmn.tasks import FORM_ID, FORM_KEY
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow.engine.model.run import ROOT_TOKEN
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import visit_pb2
+
 TASKS: Final = "HumanTaskService/"
 _OPEN: Final = "CREATED"
 _ENDED: Final = {"succeeded": "COMPLETED", "failed": "CANCELED", "cancelled": "CANCELED", "skipped": "CANCELED"}
@@ -43,11 +46,11 @@ def _form_id(headers: Any) -> str:
     return str(key.removeprefix(_EMBEDDED) if key.startswith(_EMBEDDED) else headers.get(FORM_ID, ""))
 
 
-def _form(task: Any) -> Item:
+def _form(task: pb.HumanTask) -> Item:
     return form_fields(_form_id(task.headers), version=task.version, generation=task.process.generation)
 
 
-def _task(task: Any, state: str = _OPEN, ended_ms: int = 0) -> Item:
+def _task(task: pb.HumanTask, state: str = _OPEN, ended_ms: int = 0) -> Item:
     headers, key = dict(task.headers), keys.inner(task.run_id, task.token)
     form_id = _form_id(headers)
     return {
@@ -73,7 +76,7 @@ def _task(task: Any, state: str = _OPEN, ended_ms: int = 0) -> Item:
     }
 
 
-def _visited(run: Any, visit: Any) -> Any:
+def _visited(run: visit_pb2.RunVisits, visit: visit_pb2.StepVisit) -> Any:
     """As the list of open tasks has it."""
     return pb.HumanTask(
         run_id=run.run.id,
@@ -89,7 +92,7 @@ def _visited(run: Any, visit: Any) -> Any:
     )
 
 
-def _item(run: Any, visit: Any) -> Item:
+def _item(run: Any, visit: visit_pb2.StepVisit) -> Item:
     state = _ENDED.get(visit.state, _OPEN)
     return _task(_visited(run, visit), state, 0 if state == _OPEN else visit.changed_ms)
 
