@@ -134,7 +134,7 @@ class Worker:
             return _report(leased, task, failure)
         return _report(leased, task, await outcome(leased.type, task, self._outside, leased.timeout_ms / 1000))
 
-    async def _secrets(self, leased: Any) -> dict[str, str]:
+    async def _secrets(self, leased: pb.BuiltinTask) -> dict[str, str]:
         try:
             answer = await self._call("GetBuiltinTaskSecrets", pb.GetBuiltinTaskSecretsRequest(task=leased.task))
             # A value that came from a file usually ends with a newline.

@@ -38,7 +38,7 @@ _REQUEST_ID: Final = re.compile(r"[!-~]{0,128}")
 _AGE: Final = re.compile(r"[0-9]{1,12}")
 
 
-def request_of(verb: str, url: URL, body: bytes = b"") -> tuple[Route, Any]:
+def request_of(verb: str, url: URL, body: bytes = b"") -> tuple[Route, Message]:
     """The route and its request message. Raises NotFound (RouteUnknown), InvalidArgument."""
     found = find_among(api_table().routes, url.raw_path)
     if verb not in found:

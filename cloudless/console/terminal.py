@@ -57,7 +57,7 @@ async def run(exchange: Exchange, socket: web.WebSocketResponse, start: Start) -
         await cancel_all(tasks)
 
 
-async def _input(socket: web.WebSocketResponse, requests: asyncio.Queue[Any]) -> None:
+async def _input(socket: web.WebSocketResponse, requests: asyncio.Queue[control_pb2.ExecRequest]) -> None:
     async for frame in socket:
         if frame.type is WSMsgType.TEXT:
             await requests.put(control_pb2.ExecRequest(resize=_size(decoded(frame.data, Resize))))
@@ -66,8 +66,10 @@ async def _input(socket: web.WebSocketResponse, requests: asyncio.Queue[Any]) ->
                 await requests.put(control_pb2.ExecRequest(stdin=bytes(frame.data[offset : offset + _INPUT_BYTES_MAX])))
 
 
-async def _output(exchange: Exchange, socket: web.WebSocketResponse, requests: asyncio.Queue[Any]) -> None:
-    async def sent() -> AsyncIterator[Any]:
+async def _output(
+    exchange: Exchange, socket: web.WebSocketResponse, requests: asyncio.Queue[control_pb2.ExecRequest]
+) -> None:
+    async def sent() -> AsyncIterator[control_pb2.ExecRequest]:
         while True:
             yield await requests.get()
 

@@ -34,7 +34,7 @@ def _listed(deployed: Deployed, kind: str, namespace: str, label: str = "") -> l
         return []  # an older coordinator does not know the kind
 
 
-def find_app(deployed: Deployed, namespace: str, project: str) -> Any | None:
+def find_app(deployed: Deployed, namespace: str, project: str) -> app_pb2.App | None:
     """The app with the project's name, whatever its source."""
     get = getattr(deployed, "get", None)  # a `Fabric` has it, and other callers can only list
     try:
@@ -135,7 +135,7 @@ def adopted_names(
     return names
 
 
-def is_one_off(workload: Any) -> bool:
+def is_one_off(workload: types_pb2.Workload) -> bool:
     return bool(workload.metadata.labels.get(COMPOSE_ONE_OFF) == "True")
 
 
@@ -160,7 +160,7 @@ def anonymous_volumes_of(app: Any | None, volumes: Collection[str]) -> set[str]:
     return {volume for name in workloads for volume in anonymous_volumes(name, volumes)}
 
 
-def orphans(workloads: Iterable[Any], model: ComposeModel) -> list[Any]:
+def orphans(workloads: Iterable[types_pb2.Workload], model: ComposeModel) -> list[Any]:
     """The project's workloads whose service is in no profile of its files."""
     defined = {"", *map(label_value, model.services)}
     return [each for each in workloads if service_of(each) not in defined and not is_one_off(each)]

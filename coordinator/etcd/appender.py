@@ -10,7 +10,7 @@ import functools
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -21,6 +21,9 @@ from cloudless.coordinator.etcd.leadership import Leadership
 from cloudless.coordinator.etcd.replica import LogFollower
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted, Unavailable
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.etcd.api import rpc_pb2
 
 log = structlog.get_logger(__name__)
 
@@ -157,7 +160,7 @@ class Appender:
             outcome.add_done_callback(functools.partial(_answer, pending, first + offset, entry_term))
         self._replica.accept([LogEntry(first + offset, entry_term, data) for offset, data in enumerate(datas)])
 
-    def _after_refusal(self, group: list[_Pending], answer: Any) -> None:
+    def _after_refusal(self, group: list[_Pending], answer: rpc_pb2.TxnResponse) -> None:
         heads, leaders = (r.response_range.kvs for r in answer.responses)
         fence = group[0].term
         if fence is not None and (not leaders or leaders[0].create_revision != fence):

@@ -81,7 +81,7 @@ def get(key: bytes, end: bytes = b"") -> Any:
     return pb.RequestOp(request_range=pb.RangeRequest(key=key, range_end=end))
 
 
-def delete(key: bytes, end: bytes = b"") -> Any:
+def delete(key: bytes, end: bytes = b"") -> pb.RequestOp:
     return pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(key=key, range_end=end))
 
 
@@ -138,7 +138,7 @@ class EtcdClient:
         return await self._call(stubs.KVStub, "Range", request)
 
     async def txn(
-        self, compare: Sequence[pb.Compare], success: Sequence[pb.RequestOp], failure: Sequence[Any] = ()
+        self, compare: Sequence[pb.Compare], success: Sequence[pb.RequestOp], failure: Sequence[pb.RequestOp] = ()
     ) -> Any:
         """Raises Unavailable if the outcome is unknown. After DiskFull the transaction may also have been applied: etcd
         applies the write that exceeds its quota, but still reports "no space"."""
@@ -179,7 +179,7 @@ class EtcdClient:
         with contextlib.suppress(NotFound):
             await self._call(stubs.LeaseStub, "LeaseRevoke", pb.LeaseRevokeRequest(ID=lease))
 
-    async def watch(self, prefix: bytes, *, from_revision: int) -> AsyncIterator[Any]:
+    async def watch(self, prefix: bytes, *, from_revision: int) -> AsyncIterator[pb.WatchResponse]:
         """Yields all changes under `prefix` from `from_revision` on, in order. All events of one revision are in one
         response. The revision in a response's header is etcd's latest, and may be ahead of the events.
 

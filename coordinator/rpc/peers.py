@@ -143,7 +143,7 @@ class GrpcPeers:
             call.cancel()
             await connection.end()
 
-    async def statuses(self) -> list[Any]:
+    async def statuses(self) -> list[control_pb2.GetStatusResponse]:
         """The GetStatusResponse of each peer that responds in time."""
         return [status for status in await asyncio.gather(*map(self._status, self.ids())) if status is not None]
 

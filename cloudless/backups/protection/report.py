@@ -34,7 +34,7 @@ LOSSES_MAX: Final = 50
 _EMPTY: Final = (volume_pb2.VOLUME_PHASE_PENDING, volume_pb2.VOLUME_PHASE_CREATING, volume_pb2.VOLUME_PHASE_RESTORING)
 
 
-def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespace: True) -> Any:
+def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespace: True) -> pb.GetBackupStatusResponse:
     """A GetBackupStatusResponse. `visible` selects the namespaces to report; the empty one stands for the control
     plane and the machines."""
     control_plane, machines = ControlPlane(facts.coordinators), machines_of(facts)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
 
@@ -23,6 +23,9 @@ from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, dotenv
 from cloudless.manifest.local_work import Holds
 from cloudless.wording import listed
 from cloudless.yamlfile.problem import Problem
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import spec_pb2
 
 USE_THE_CLI: Final = "apply it with `cloudlessctl apply -f`"
 USE_COMPOSE: Final = "run `cloudlessctl compose up -d` in the project's directory"
@@ -126,7 +129,7 @@ def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[Probl
             yield problem(0, f"the name {model.name!r} would make this another app, without the data", "restore it")
 
 
-def _keep_images(reading: Reading, stored: dict[tuple[str, str], Any]) -> None:
+def _keep_images(reading: Reading, stored: dict[tuple[str, str], spec_pb2.WorkloadSpec]) -> None:
     reading.parsed, kept = with_deployed_images(reading.parsed, stored)
     for build in reading.parsed.builds:
         note = partial(_at, build.at)

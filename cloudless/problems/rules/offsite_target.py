@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.bucket.snapshots import RESTORING
 from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import bucket_pb2
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
@@ -25,7 +28,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         yield Problem(Severity.WARNING, "backup", "", "OffsiteCopyFailed", cause, "see `cloudlessctl backup target`")
 
 
-def unfinished_restore(buckets: Iterable[Any]) -> Problem | None:
+def unfinished_restore(buckets: Iterable[bucket_pb2.Bucket]) -> Problem | None:
     """The problem of a fabric that came from its off-site target, if some of these buckets still lack their objects."""
     names = [f"{each.metadata.namespace}/{each.metadata.name}" for each in buckets if RESTORING in each.metadata.labels]
     if not names:

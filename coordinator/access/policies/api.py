@@ -173,7 +173,7 @@ def _has_unknown_fields(message: Message) -> bool:
     return False
 
 
-def _workload(message: Any, path: str) -> tuple[Metadata, WorkloadSpec]:
+def _workload(message: types_pb2.Workload, path: str) -> tuple[Metadata, WorkloadSpec]:
     """Converts a workload and fills in its defaults. Only violations in its metadata are rejected."""
     metadata, spec = defaults.apply(from_proto(message.metadata, Metadata), from_proto(message.spec, WorkloadSpec))
     found = (v for v in validate(metadata, spec) if v.path.startswith("metadata."))

@@ -6,7 +6,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from functools import lru_cache
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
 from cryptography import x509
@@ -26,6 +26,9 @@ from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.errors import CloudlessError, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import REQUEST_AGE_METADATA, REQUEST_ID_METADATA, ServerCertificate
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 _PATHS: Final = {method.name: path for path, method in METHODS.items() if path.startswith(API)}
 _LOGOUTS_SCHEMA: Final = 17
@@ -54,7 +57,7 @@ class _PipelineApi:
             on_finding(each)
         return response
 
-    def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+    def stream(self, method: str, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any, None]:
         return inner_calls.stream(self._pipeline, _PATHS[method], request, self.context.another(self._metadata))
 
 

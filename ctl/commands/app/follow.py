@@ -181,11 +181,11 @@ def _stored(app: App, name: str) -> Any:
         return app_pb2.App(metadata={"namespace": app.namespace, "name": name})
 
 
-def _put_request(item: Any) -> app_pb2.PutAppRequest:
+def _put_request(item: app_pb2.App) -> app_pb2.PutAppRequest:
     return app_pb2.PutAppRequest(metadata=item.metadata, spec=item.spec)
 
 
-def _write(app: App, item: Any, request: app_pb2.PutAppRequest, written: dict[str, dict[str, bytes]]) -> None:
+def _write(app: App, item: app_pb2.App, request: app_pb2.PutAppRequest, written: dict[str, dict[str, bytes]]) -> None:
     """Writes the secrets and the app, and deletes the secrets that it no longer names."""
     name = item.metadata.name
     app.expects = lambda finding: finding.reason == Reason.SOURCE_DROPPED

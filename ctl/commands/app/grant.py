@@ -116,7 +116,7 @@ def revoke(
     app.print(f"hostgrant/{name} revoked on {', '.join(nodes or before)}")
 
 
-def _stored(app: App, name: str) -> tuple[Any, dict[str, NodeGrant]]:
+def _stored(app: App, name: str) -> tuple[hostgrant_pb2.HostGrant, dict[str, NodeGrant]]:
     """The grant, which is empty if there is none, and its entries by node."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.model import NodeGrant

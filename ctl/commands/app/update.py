@@ -131,7 +131,9 @@ def _moment(item: app_pb2.App, undo: pb.AppUpdate, now_ms: int) -> str:
     return f"before update {undo.undoes}, {span(now_ms - at_ms)} ago"
 
 
-def conclude(app: App, name: str, update: Any, wanted: tuple[int, ...], *, timeout_ms: int, format: str) -> None:
+def conclude(
+    app: App, name: str, update: pb.AppUpdate, wanted: tuple[int, ...], *, timeout_ms: int, format: str
+) -> None:
     """Raises FailedPrecondition (UpdateFailed) if it ends in a phase that is not `wanted`, and DeadlineExceeded."""
     number = update.number
 

@@ -10,7 +10,7 @@ import socket
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, offsite_pb2, volume_pb2
@@ -38,12 +38,15 @@ from cloudless.resources.snapshotschedule.model import EXEMPT
 from cloudless.resources.volume.model import NO_PROTECTION
 from cloudless.wording import counted, listed
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import app_pb2, bucket_pb2
+
 TIMEOUT_MS: Final = 48 * 3_600_000  # for a large volume on a home link
 _START_MS: Final = 300_000  # for which an app is awaited
 _ALL: Final = Query(all_namespaces=True)
 
 
-def status(app: App) -> Any:
+def status(app: App) -> offsite_pb2.GetOffsiteStatusResponse:
     return rpc.GetOffsiteStatus(app.client, offsite_pb2.GetOffsiteStatusRequest(omit_coverage=True))
 
 
@@ -87,7 +90,7 @@ def remove_lost_nodes(app: App) -> None:
             app.note(f"warning: volume {namespace}/{name} has `protection: none`, so it was created again, empty")
 
 
-def _is_lost(volume: Any) -> bool:
+def _is_lost(volume: volume_pb2.PersistentVolume) -> bool:
     status = volume.status
     return status.phase == volume_pb2.VOLUME_PHASE_LOST and not (status.copy_of or status.kept_from)
 
@@ -171,7 +174,7 @@ class FabricRestore:
                 if each.about.kind in ("app", "image") or each.reference.id // REVISION_GAP != applied // REVISION_GAP
             ]
 
-    def _restore_bucket(self, bucket: Any, history: list[Stored]) -> None:
+    def _restore_bucket(self, bucket: bucket_pb2.Bucket, history: list[Stored]) -> None:
         app, name = self.app, bucket.metadata.name
         if not history and (bucket.status.objects or bucket.status.versions):
             if bucket.metadata.labels.get(EXEMPT) != "true" or bucket.spec.HasField("snapshots"):
@@ -192,7 +195,7 @@ class FabricRestore:
             BUCKETS.put_metadata(app, bucket, bucket.metadata)
         bucket_restore.restore(app, stored, name, gateway=self.gateway)
 
-    def _restore_volume(self, volume: Any, history: list[Stored]) -> None:
+    def _restore_volume(self, volume: volume_pb2.PersistentVolume, history: list[Stored]) -> None:
         app, name = self.app, volume.metadata.name
         if history:
             work = VolumeRestore(app, self.at, self._newest(history), name, include_deleted=self.include_deleted)
@@ -232,23 +235,23 @@ class FabricRestore:
                 )
 
 
-def _has_own_destination(volume: Any) -> bool:
+def _has_own_destination(volume: volume_pb2.PersistentVolume) -> bool:
     return any(each.HasField("destination") for each in (volume.spec.snapshots, volume.status.snapshots))
 
 
-def _history(found: Sequence[Stored], kind: str, record: Any) -> list[Stored]:
+def _history(found: Sequence[Stored], kind: str, record: app_pb2.App) -> list[Stored]:
     """The snapshots of this very volume or bucket, and not those of another that had its name."""
     source = f"{kind}/{record.metadata.namespace}/{record.metadata.name}"
     return [each for each in found if each.source == source and each.about.source_created_at_ms == record.created_at_ms]
 
 
-def _is_current(copy: Stored, apps: Sequence[Any]) -> bool:
+def _is_current(copy: Stored, apps: Sequence[app_pb2.App]) -> bool:
     own = (each for each in apps if each.history and each.created_at_ms == copy.about.source_created_at_ms)
     return any(copy.about.name == f"{each.metadata.name}.revision-{each.history[-1].number}" for each in own)
 
 
 @contextlib.contextmanager
-def _attempt(app: App, errors: list[str], kind: str, record: Any) -> Iterator[None]:
+def _attempt(app: App, errors: list[str], kind: str, record: app_pb2.App) -> Iterator[None]:
     try:
         with app.in_namespace(record.metadata.namespace):
             yield

@@ -53,7 +53,7 @@ class VolumeRestore:
         """The name of the imported snapshot and of its secret. It is the same when the command is repeated."""
         return IMPORT_PREFIX + hashlib.sha256(f"{self.name}/{self.stored.reference.root}".encode()).hexdigest()[:12]
 
-    def run(self, *, node: str, size_bytes: int, confirmed: bool, timeout_ms: int) -> Any:
+    def run(self, *, node: str, size_bytes: int, confirmed: bool, timeout_ms: int) -> volume_pb2.PersistentVolume:
         """Returns the volume when it is filled."""
         app, name = self.app, self.name
         volume = Target(app, app.namespace, name, timeout_ms).get()

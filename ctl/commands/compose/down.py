@@ -150,7 +150,7 @@ def _print_deleted(app: App, deleted: Sequence[Name], *, suffix: str = "") -> No
     app.print_lines(line + suffix for line in change_lines(changes, verbose=app.settings.verbose))
 
 
-def _note_what_remains(app: App, project: Project, unselected: Sequence[Any]) -> None:
+def _note_what_remains(app: App, project: Project, unselected: Sequence[types_pb2.Workload]) -> None:
     """`unselected` are the workloads of profiles that are not enabled."""
     if unselected:
         names = listed([f"workload/{workload.metadata.name}" for workload in unselected])

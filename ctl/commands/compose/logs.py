@@ -147,7 +147,7 @@ class ServiceLogs:
                 if self.index in (0, number) and any(ran):
                     yield service, number, replica
 
-    def _exited(self, workloads: Sequence[Any], replicas: Sequence[types_pb2.Replica]) -> dict[str, int]:
+    def _exited(self, workloads: Sequence[types_pb2.Workload], replicas: Sequence[types_pb2.Replica]) -> dict[str, int]:
         found, by_name = {}, {each.metadata.name: each for each in workloads if not each.deleting}
         for service in self.services:
             workload = by_name.get(service.key[1])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.project import Project
@@ -13,7 +13,7 @@ from cloudless.ctl.resources.app.audiences import audience_lines
 from cloudless.ctl.resources.volume.summary import protection_notes
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import types_pb2
+    from cloudless.api.v1 import app_pb2, types_pb2
     from cloudless.manifest import Problem
 
 NOTED: Final = "compose.cloudless.dev/noted"  # annotation of an app: digests of the warnings about its files
@@ -29,7 +29,7 @@ class News:
         self._digests: set[str] = set()  # of the present warnings about the files
 
     @cached_property
-    def _record(self) -> Any | None:
+    def _record(self) -> app_pb2.App | None:
         return None if self._repeats else self._app.fabric.get("App", *self._project.key)
 
     @property

@@ -193,7 +193,7 @@ class Project:
         return ordered(list_replicas(self._app, namespace=service.key[0], workload=service.key[1]))
 
 
-def _is_service(workload: Any) -> bool:
+def _is_service(workload: types_pb2.Workload) -> bool:
     return COMPOSE_SERVICE in workload.metadata.labels and not compose_apps.is_one_off(workload)
 
 

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from cloudless.core.translated.compose_names import label_value
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.deploy.compose_apps import service_of
 from cloudless.errors import FailedPrecondition
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import proxyconfig_pb2
 
-def _configs(project: Project) -> list[Any]:
+
+def _configs(project: Project) -> list[proxyconfig_pb2.ProxyConfig]:
     return [each for each in project.listed("ProxyConfig") if each.spec.program]
 
 

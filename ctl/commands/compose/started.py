@@ -37,7 +37,7 @@ class Watch:
         self._app, self.names = app, names
         self._blocked_since_ms: dict[str, int] = {}
 
-    def pending(self, workloads: Sequence[Any], replicas: Sequence[types_pb2.Replica]) -> list[str]:
+    def pending(self, workloads: Sequence[types_pb2.Workload], replicas: Sequence[types_pb2.Replica]) -> list[str]:
         """Describes each workload that has not started. Raises CloudlessError if one will not start by itself."""
         by_name, now_ms = {each.metadata.name: each for each in workloads}, self._app.clock.monotonic_ms()
         lines, blocked = [], {}
@@ -76,7 +76,13 @@ class Watch:
 
 
 def wait(
-    app: App, project: Project, names: Collection[str], *, timeout_ms: int, warn: bool = True, known: Sequence[Any] = ()
+    app: App,
+    project: Project,
+    names: Collection[str],
+    *,
+    timeout_ms: int,
+    warn: bool = True,
+    known: Sequence[types_pb2.Workload] = (),
 ) -> None:
     """A service that starts and then fails gets a warning. `known` are earlier records of workloads, whose own
     warnings are not repeated. Raises CloudlessError."""

@@ -226,11 +226,11 @@ def _with_related(project: Project, services: Iterable[Service], brings: Callabl
     return found
 
 
-def _depends_on(one: Any, other: Any) -> bool:
+def _depends_on(one: types_pb2.Workload, other: types_pb2.Workload) -> bool:
     return any(each.workload == other.metadata.name for each in one.spec.depends_on)
 
 
-def _restarts(one: Any, other: Any) -> bool:
+def _restarts(one: types_pb2.Workload, other: types_pb2.Workload) -> bool:
     return one.metadata.name in other.metadata.annotations.get(COMPOSE_RESTART_WITH, "").split()
 
 

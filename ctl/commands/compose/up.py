@@ -37,7 +37,7 @@ from cloudless.errors import CloudlessError
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import app_pb2
+    from cloudless.api.v1 import app_pb2, types_pb2
     from cloudless.manifest import Parsed, Source
     from cloudless.resources.document import Document
 
@@ -192,7 +192,7 @@ def up(
     if wait:
         were_available = {workload.metadata.name for workload in known if is_available(workload)}
 
-        def done(workload: Any) -> None:
+        def done(workload: types_pb2.Workload) -> None:
             if workload.metadata.name not in were_available:
                 waiting.print_available(app, workload)
 
@@ -299,7 +299,7 @@ def _attach(
         interrupted.set()
         return True
 
-    def is_over(workloads: Sequence[Any], replicas: Sequence[Any]) -> bool:
+    def is_over(workloads: Sequence[types_pb2.Workload], replicas: Sequence[types_pb2.Replica]) -> bool:
         nonlocal is_starting
         is_starting = is_starting and bool(watch.pending(workloads, replicas))
         ended = following.exit_codes

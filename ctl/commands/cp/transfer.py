@@ -175,7 +175,7 @@ def is_empty(app: App, namespace: str, volume: str) -> bool:
     raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
 
 
-def _answers(app: App, start: control_pb2.CopyStart) -> Generator[Any, None, None]:
+def _answers(app: App, start: control_pb2.CopyStart) -> Generator[control_pb2.CopyResponse, None, None]:
     """Yields the responses to a download, without acknowledging them."""
     outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
     outgoing.put(control_pb2.CopyRequest(start=start))
@@ -221,7 +221,7 @@ class CopyCall:
                 frame = None if over.is_set() else next(frames, None)
             return frame if frame is None or window.take(len(frame)) else None
 
-        def requests() -> Iterator[Any]:
+        def requests() -> Iterator[control_pb2.CopyRequest]:
             """Consumed by gRPC on a thread of its own."""
             yield control_pb2.CopyRequest(start=self._start)
             try:
@@ -266,7 +266,7 @@ class CopyCall:
                 sink(data)
                 on_bytes(len(data))
 
-    def received(self) -> Generator[bytes, None, Any]:
+    def received(self) -> Generator[bytes, None, session_pb2.CopyReport]:
         """Yields the downloaded data, and returns the node's report."""
         report = None
         whole = False

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import control_pb2, types_pb2
 
 
-def text(app: App, resource: Resource, item: Message, replicas: Sequence[Any]) -> str:
+def text(app: App, resource: Resource, item: Message, replicas: Sequence[types_pb2.Replica]) -> str:
     """The full description of a resource. `replicas` are all known replicas. API errors are included in the text, not
     raised."""
     return sanitize("\n".join(_lines(app, resource, item, replicas)))

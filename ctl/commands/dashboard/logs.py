@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import threading
 from collections import deque
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar, Final
 
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
@@ -17,6 +17,7 @@ from cloudless.ctl.commands.logs.command import LogReader, request_of
 from cloudless.ctl.output import table
 
 if TYPE_CHECKING:
+    from cloudless.api.v1 import types_pb2
     from cloudless.ctl.commands.dashboard.program import Dashboard
 
 LINES_KEPT: Final = 5_000
@@ -47,7 +48,7 @@ class LogScreen(Screen[None]):
 
     shows_nodes = False
 
-    def __init__(self, title: str, replicas: list[Any]) -> None:
+    def __init__(self, title: str, replicas: list[types_pb2.Replica]) -> None:
         super().__init__()
         more = f" (the first {REPLICAS_MAX} of {len(replicas)})" if len(replicas) > REPLICAS_MAX else ""
         self._title = f"Logs of {title}{more}"

@@ -67,7 +67,7 @@ def _translated(app: App, namespace: str, name: str) -> Parsed | str:
 
 
 def _of_project(
-    namespace: str, project: str, routes: Sequence[Any], parsed: Parsed | str, configs: Sequence[Any]
+    namespace: str, project: str, routes: Sequence[ingress_pb2.Ingress], parsed: Parsed | str, configs: Sequence[Any]
 ) -> Iterator[Finding]:
     step = f"run `cloudlessctl -n {namespace} compose up -d` in your proxy's project, if any, and in {project}"
     doubtful = []

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _REMEDY = "in /etc/cloudless/coordinator.yaml, then run `sudo systemctl restart cloudless-coordinator`"
 
 
-def findings(app: App, statuses: Sequence[Any]) -> list[Finding]:
+def findings(app: App, statuses: Sequence[control_pb2.GetStatusResponse]) -> list[Finding]:
     nodes: list[Any] = []
     with suppress(CloudlessError):
         nodes = [view.node for view in rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]]

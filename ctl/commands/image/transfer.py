@@ -87,7 +87,7 @@ def _importer(
 ) -> Callable[[], list[Any]]:
     """`unreadable` collects the errors of `chunks`: gRPC would only log what a request iterator raises."""
 
-    def requests() -> Iterator[Any]:
+    def requests() -> Iterator[control_pb2.ImportImageRequest]:
         start = control_pb2.ImportStart(node_id=node, reference=reference)
         yield control_pb2.ImportImageRequest(start=start)
         try:

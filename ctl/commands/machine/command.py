@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 import typer
 
@@ -466,7 +466,7 @@ def _opened(app: App, host: str, release: Path | None, *, downgrade: bool, repla
         yield Installation(app, remote, survey(remote), given=release, scratch=Path(scratch), allowances=allowances)
 
 
-def _advise_on_quorum(app: App, views: Sequence[Any]) -> None:
+def _advise_on_quorum(app: App, views: Sequence[control_pb2.CoordinatorView]) -> None:
     if sum(view.role in ("leader", "voter") for view in views) == 2:
         app.note("warning: with two coordinators, the failure of either stops all writes; add a third")
 

@@ -104,7 +104,7 @@ def _activity(status: pb.UpgradeStatus) -> str:
     return f"{done} of {len(status.machines)} done; {busy or 'waiting for ' + (status.waiting_for or 'the next turn')}"
 
 
-def raise_failure(status: Any) -> None:
+def raise_failure(status: pb.UpgradeStatus) -> None:
     """Raises FailedPrecondition: UpgradeStopped, UpgradeCancelled."""
     upgrade = status.upgrade
     if upgrade.phase == pb.UPGRADE_PHASE_CANCELLED:

@@ -85,7 +85,7 @@ def failover(
         )
 
 
-def _chosen(app: App, node: str, app_name: str) -> list[Any]:
+def _chosen(app: App, node: str, app_name: str) -> list[volume_pb2.PersistentVolume]:
     from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 
     everywhere = not (app_name or app.explicit_namespace)

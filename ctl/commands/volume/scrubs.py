@@ -122,7 +122,7 @@ def repair(
         app.print(f"volume/{name} {result}")
 
 
-def _sources(app: App, volume: Any) -> list[str]:
+def _sources(app: App, volume: volume_pb2.PersistentVolume) -> list[str]:
     """The standbys, the snapshots from before the damage, and the latest, which may have the good version too."""
     damage = volume.status.damage
     taken = snapshots.snapshots_of(app, Query(app.namespace), volume.metadata.name)
@@ -137,7 +137,9 @@ def _sources(app: App, volume: Any) -> list[str]:
     return list(dict.fromkeys(filter(None, found)))
 
 
-def _try(app: App, volume: Any, source: str, timeout_ms: int, *, confirmed: bool) -> tuple[Any, str]:
+def _try(
+    app: App, volume: volume_pb2.PersistentVolume, source: str, timeout_ms: int, *, confirmed: bool
+) -> tuple[volume_pb2.PersistentVolume, str]:
     """The volume afterwards, and why the source could not be used."""
     try:
         volume = _run(
@@ -161,7 +163,7 @@ def _run(
 def _ended(app: App, started: volume_pb2.PersistentVolume, scrub_id: int, timeout_ms: int) -> Any:
     name = started.metadata.name
 
-    def doing(copy: Any) -> str:
+    def doing(copy: volume_pb2.PersistentVolume) -> str:
         status = copy.status
         if status.scrub.id == scrub_id and not status.scrub.finished_at_ms:
             return snapshots.progress(status.scrub.progress) or status.scrub.source or "starting"
@@ -192,7 +194,9 @@ def _results(
         yield "it has no standby and no snapshot, so damage could not be repaired; see `cloudlessctl backup status`"
 
 
-def _require_whole(volume: volume_pb2.PersistentVolume, copies: list[Any], scrub_id: int) -> None:
+def _require_whole(
+    volume: volume_pb2.PersistentVolume, copies: list[volume_pb2.PersistentVolume], scrub_id: int
+) -> None:
     name, status = volume.metadata.name, volume.status
     if status.damage.report.id:
         remedy = f"run `cloudlessctl volume repair {name}`, and check the disk of {status.node_id}"
@@ -207,7 +211,7 @@ def _require_whole(volume: volume_pb2.PersistentVolume, copies: list[Any], scrub
         )
 
 
-def _unrepaired(volume: Any, repaired: int, failures: list[str]) -> Corrupt:
+def _unrepaired(volume: volume_pb2.PersistentVolume, repaired: int, failures: list[str]) -> Corrupt:
     name, report = volume.metadata.name, volume.status.damage.report
     is_named = report.count or report.missing_paths
     cause = "; ".join(failures[:3]) or ("no copy has the good version" if is_named else "their names are not known")

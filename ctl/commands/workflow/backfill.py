@@ -96,7 +96,7 @@ def backfill(
         _report(app, response.backfill, format)
 
 
-def _listed(app: App, name: str) -> Sequence[Any]:
+def _listed(app: App, name: str) -> Sequence[pb.Backfill]:
     request = pb.ListBackfillsRequest(namespace=app.namespace, workflow=name)
     return list(rpc.ListBackfills(app.client, request).backfills)
 

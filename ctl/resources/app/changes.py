@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.changes.finding import Finding, other_warnings
 from cloudless.core.syntax.labels import APP
@@ -43,14 +43,14 @@ def print_changes(
     formats.print_result(app, format, result | {"changes": [formats.plain(each) for each in answer.changes]}, *lines)
 
 
-def note_protection(app: App, item: Any) -> None:
+def note_protection(app: App, item: app_pb2.App) -> None:
     from cloudless.ctl.resources.volume import summary
 
     members = current(item).members
     summary.note_protection(app, {(item.metadata.namespace, each.name) for each in members if each.kind == "Workload"})
 
 
-def await_workloads(app: App, item: Any, *, timeout_ms: int) -> None:
+def await_workloads(app: App, item: app_pb2.App, *, timeout_ms: int) -> None:
     """Raises CloudlessError if a workload of the current revision fails, or is not available in time."""
     keys = [(item.metadata.namespace, each.name) for each in current(item).members if each.kind == "Workload"]
     reported: set[tuple[str, str]] = set()

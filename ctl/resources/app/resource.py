@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 HISTORY_HEADINGS: Final = ("REVISION", "AGE", "BY", "CAUSE", "COMMIT", "OUTCOME")
 
 
-def current(item: Any) -> app_pb2.AppRevision:
+def current(item: app_pb2.App) -> app_pb2.AppRevision:
     """The current revision; its number is 0 if nothing was applied yet."""
     return item.history[-1] if item.history else app_pb2.AppRevision()
 
 
-def history_rows(item: Any, now_ms: int) -> list[tuple[str, ...]]:
+def history_rows(item: app_pb2.App, now_ms: int) -> list[tuple[str, ...]]:
     return [
         (
             str(each.number),
@@ -62,7 +62,7 @@ def _ready(status: app_pb2.AppStatus, form: str) -> str:
     return form.format(0 if status.phase == "Sleeping" else status.ready_workloads, status.workloads)
 
 
-def _traffic(app: App, item: Any) -> Iterator[str]:
+def _traffic(app: App, item: app_pb2.App) -> Iterator[str]:
     from cloudless.ctl.resources.workload import traffic
 
     names = [each.name for each in current(item).members if each.kind == "Workload"]
@@ -70,7 +70,7 @@ def _traffic(app: App, item: Any) -> Iterator[str]:
         yield from traffic.described(app, item.metadata.namespace, names)
 
 
-def _file_names(app: App, item: Any) -> FileNames:
+def _file_names(app: App, item: app_pb2.App) -> FileNames:
     """Returns the names that a Compose app's services have in its file."""
     names, project = FileNames(), item.metadata.labels.get(COMPOSE_PROJECT)
     for kind in ("Workload", "Service") if project else ():
@@ -78,7 +78,7 @@ def _file_names(app: App, item: Any) -> FileNames:
     return names
 
 
-def _several_writers(app: App, item: Any) -> list[str]:
+def _several_writers(app: App, item: app_pb2.App) -> list[str]:
     """Returns the app's problems of this reason, which its status does not show because all replicas run."""
     from cloudless.problems.model import Facts
     from cloudless.problems.rules import writers

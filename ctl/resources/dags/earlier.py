@@ -6,7 +6,7 @@ import re
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -35,7 +35,7 @@ def terms_of(app: App, bundle: Bundle) -> Terms | None:
     return Terms(kept=tuple(sorted(kept)), is_limited=is_limited, assumed=assumed)
 
 
-def _workflows(app: App, bundle: Bundle) -> list[Any]:
+def _workflows(app: App, bundle: Bundle) -> list[workflow_pb2.Workflow]:
     """The files have not been imported yet, so a DAG is recognised by its id in their text, or else by its file."""
     texts = {bundle.name_of(path): text_of(path) for path in bundle.every_dag_file()}
     quoted = {word for text in texts.values() for word in re.findall(r"""(?:['"]|def )([\w.-]+)(?=['"(])""", text)}
@@ -55,7 +55,7 @@ def _recorded(workflow: workflow_pb2.Workflow) -> Terms | None:
     return found if found.version == 1 else None
 
 
-def _in_images(app: App, workflows: Sequence[Any]) -> set[str]:
+def _in_images(app: App, workflows: Sequence[workflow_pb2.Workflow]) -> set[str]:
     """Earlier releases took a project's top-level entries whole, so their names describe what an image has."""
     found: set[str] = set()
     images = {image.reference: (image, each) for each in workflows if (image := stored_project.image_in(each))}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import disruptionbudget_pb2
 
 
-def _selector(budget: Any) -> str:
+def _selector(budget: disruptionbudget_pb2.DisruptionBudget) -> str:
     return selector(budget.spec.selector) or "all replicas"
 
 

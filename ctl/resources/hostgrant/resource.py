@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+if TYPE_CHECKING:
+    from cloudless.api.v1 import hostgrant_pb2
 
-def _access(grant: Any) -> str:
+
+def _access(grant: hostgrant_pb2.HostGrant) -> str:
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.model import NodeGrant
     from cloudless.resources.hostgrant.rights import flags_of

@@ -27,7 +27,7 @@ def some(names: Sequence[str]) -> str:
     return ",".join(names[:_LISTED_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
-def hosts(ingress: Any) -> list[str]:
+def hosts(ingress: ingress_pb2.Ingress) -> list[str]:
     return list(dict.fromkeys(rule.host or "*" for rule in ingress.spec.rules)) or ["*"]
 
 

@@ -29,7 +29,7 @@ def ready(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
     _until(app, (namespace, name), lambda problem: not problem.warning or problem.reason == PENDING, end_ms)
 
 
-def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> Iterator[Any]:
+def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> Iterator[ingress_pb2.Ingress]:
     """Yields each ingress once its transient problems have cleared. Other problems are only reported, because manifests
     with an Ingress are also applied to fabrics without an ingress node. Raises DeadlineExceeded, NotFound."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
@@ -70,7 +70,7 @@ def answers(ingress: ingress_pb2.Ingress) -> bool:
     )
 
 
-def _judged(app: App, ingress: Any, end_ms: int) -> Any:
+def _judged(app: App, ingress: ingress_pb2.Ingress, end_ms: int) -> ingress_pb2.Ingress:
     """Waits until each backend has answered or has failed. The timeout is no error: the application may be slow."""
     began_ms, is_explained = app.clock.monotonic_ms(), False
     end_ms, metadata = min(end_ms, began_ms + _VERDICT_MS), ingress.metadata

@@ -87,7 +87,7 @@ def describe_chunks(health: repair_pb2.HolderHealth) -> str:
     return f"copies of {health.chunks:,} chunks of the object store{sole}"
 
 
-def refuse_last_copy(name: str, health: Any) -> None:
+def refuse_last_copy(name: str, health: repair_pb2.HolderHealth | None) -> None:
     """Raises FailedPrecondition if objects would be lost with the node. Coordinators before log schema 17 do not check
     this."""
     if health is not None and health.sole:

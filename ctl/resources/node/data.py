@@ -92,7 +92,7 @@ def budget_holds(app: App, node: types_pb2.Node) -> list[str]:
     ]
 
 
-def erased_with_replicas(app: App, node: str) -> list[Any]:
+def erased_with_replicas(app: App, node: str) -> list[control_pb2.DataAtStake]:
     """The ephemeral and image volumes that are erased when the node's replicas move, as `DataAtStake`. Advisory: empty
     if the coordinator cannot predict it."""
     try:

@@ -16,7 +16,7 @@ from cloudless.resources.volumesnapshot.model import local_remedy
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import types_pb2
+    from cloudless.api.v1 import control_pb2, types_pb2
 
 # longer than a drain waits for capacity elsewhere, so that a budget is then the cause
 _BUDGETS_EVERY_MS: Final = 15_000
@@ -26,7 +26,9 @@ class Drain:
     """The drain of one node. `erased` is the `DataAtStake` of its replicas. `quiet` leaves standard output to the
     caller."""
 
-    def __init__(self, app: App, node: types_pb2.Node, erased: Sequence[Any], *, quiet: bool) -> None:
+    def __init__(
+        self, app: App, node: types_pb2.Node, erased: Sequence[control_pb2.DataAtStake], *, quiet: bool
+    ) -> None:
         self._app = app
         self._node = node
         self._erased = erased

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.ctl.app import App
@@ -26,7 +26,7 @@ def _serves(spec: proxyconfig_pb2.ProxyConfigSpec) -> str:
     return f"{' and '.join(limits) or 'all'} services"
 
 
-def _entry_points(spec: Any) -> str:
+def _entry_points(spec: proxyconfig_pb2.ProxyConfigSpec) -> str:
     return some([each.name + ("" if each.public else " (not public)") for each in spec.entry_points])
 
 

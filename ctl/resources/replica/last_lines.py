@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cloudless.api import rpc
 from cloudless.ctl.app import App
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import last_lines_pb2, types_pb2
 
 
-def fetch(app: App, namespace: str, *, replica_id: str = "", workload: str = "") -> list[Any]:
+def fetch(app: App, namespace: str, *, replica_id: str = "", workload: str = "") -> list[last_lines_pb2.LastLines]:
     """Newest first."""
     from cloudless.api.v1 import last_lines_pb2
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cloudless.core.ordinals import ordinal_name
 from cloudless.ctl import resources
@@ -82,7 +82,7 @@ def _wake(app: App, word: str) -> bool:
     return bool(name) and _is_workload(app, name) and wake(app, get_workload(app, app.namespace, name))
 
 
-def one(app: App, word: str, *, verb: str) -> Any:
+def one(app: App, word: str, *, verb: str) -> types_pb2.Replica:
     """The replica to work in: the named one, else the first ready one of a workload. For an id prefix, it prints the
     full id. Wakes a sleeping workload. Raises FailedPrecondition."""
     found, single = awake(app, word, verb=verb)

@@ -44,7 +44,7 @@ def get(app: App, name: str) -> Any:
     return call(app, rpc.GetWorkflowRun, id_of(name)).run
 
 
-def newest(app: App, request: run_pb2.ListWorkflowRunsRequest, limit: int) -> tuple[list[Any], bool]:
+def newest(app: App, request: run_pb2.ListWorkflowRunsRequest, limit: int) -> tuple[list[run_pb2.WorkflowRun], bool]:
     """Up to `limit` runs, newest first, and whether there are more."""
     runs: list[Any] = []
     while len(runs) < limit:

@@ -23,7 +23,7 @@ _POLL_S: Final = 1.0
 _VALUE_CHARS: Final = 400
 
 
-def _items(app: App, query: Query) -> tuple[list[Any], int]:
+def _items(app: App, query: Query) -> tuple[list[run_pb2.WorkflowRun], int]:
     request = run_pb2.ListWorkflowRunsRequest(namespace=query.namespace, all_namespaces=query.all_namespaces)
     runs, more = calls.newest(app, request, LISTED)
     if more and not app.completes:
@@ -33,7 +33,7 @@ def _items(app: App, query: Query) -> tuple[list[Any], int]:
     return runs, 0
 
 
-def changed(app: App, query: Query, shown: Sequence[Any]) -> Iterator[Any]:
+def changed(app: App, query: Query, shown: Sequence[Any]) -> Iterator[run_pb2.WorkflowRun]:
     """Polls forever for new and changed runs among the newest, because the API watches only single runs."""
     known = {run.id: run for run in shown}
     while True:

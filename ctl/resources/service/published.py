@@ -42,7 +42,7 @@ def host_port(address: str, port: int) -> str:
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
-def reported(app: App, services: Sequence[Any]) -> list[Any]:
+def reported(app: App, services: Sequence[service_pb2.Service]) -> list[service_pb2.Service]:
     """Rereads just-written services until their nodes have reported or a few seconds have passed."""
     deadline_ms = app.clock.monotonic_ms() + _REPORT_WAIT_MS
     found = []

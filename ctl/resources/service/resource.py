@@ -135,7 +135,7 @@ def _endpoint(endpoint: service_pb2.ServiceEndpoint) -> str:
     return f"{endpoint.replica_id} ({notes})" if notes else endpoint.replica_id or "outside"
 
 
-def _targets(service: service_pb2.Service, endpoint: Any) -> str:
+def _targets(service: service_pb2.Service, endpoint: service_pb2.ServiceEndpoint) -> str:
     missing = [p.target_port for p, number in zip(service.spec.ports, endpoint.ports, strict=True) if not number]
     numbers = ",".join(str(number) for number in endpoint.ports if number)
     return f"{numbers} (it has no port {', '.join(missing)})" if missing else numbers

@@ -47,7 +47,7 @@ def holds_data(volume: Any) -> bool:
     return phase(volume) in ("Ready", "Failed", "Unclaimed") and not location(volume)
 
 
-def location(volume: Any) -> str:
+def location(volume: volume_pb2.PersistentVolume) -> str:
     """Its directory or share; empty if its data is Cloudless's own."""
     if not (volume.spec.HasField("directory") or volume.spec.HasField("share")):
         return ""

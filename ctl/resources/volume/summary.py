@@ -56,7 +56,7 @@ def _line(app: App, namespace: str, workloads: Sequence[types_pb2.Workload], sho
 
 
 def summary(
-    volumes: Sequence[Any],
+    volumes: Sequence[volume_pb2.PersistentVolume],
     host_paths: Sequence[str],
     nodes: Sequence[control_pb2.NodeView] = (),
     shown_name: Callable[[str], str] = str,

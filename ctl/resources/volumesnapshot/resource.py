@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
@@ -33,7 +33,7 @@ def taken_at_ms(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> int:
     return int(snapshot.status.started_at_ms or snapshot.created_at_ms)
 
 
-def snapshots_of(app: App, query: Query, volume: str = "") -> list[Any]:
+def snapshots_of(app: App, query: Query, volume: str = "") -> list[volumesnapshot_pb2.VolumeSnapshot]:
     """Oldest first. Without `volume`, the snapshots of all volumes."""
     found = (each for each in STUB.items(app, query)[0] if volume in ("", each.spec.volume))
     return sorted(found, key=lambda each: (not each.status.id, each.status.id, each.metadata.name))

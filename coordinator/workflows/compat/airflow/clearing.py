@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import run_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
@@ -14,6 +14,9 @@ from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, uns
 from cloudless.resources.workflow.airflow import identity
 from cloudless.workflow.engine.model import dag_files
 from cloudless.workflow.engine.model.graph import ROOT, Graph
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import airflow_pb2
 
 _FAILED: Final = ("failed", "upstream_failed")
 _UNSUPPORTED: Final = {"note": None}
@@ -66,7 +69,9 @@ def _named(graph: Graph, selection: Selection) -> set[str]:
     return found | dag_files.surrounding(graph, found) | dag_files.teardowns_of(graph, found)
 
 
-async def _plan(exchange: Exchange, found: Any, selection: Selection, graphs: dict[int, Graph]) -> Cleared:
+async def _plan(
+    exchange: Exchange, found: airflow_pb2.DagRun, selection: Selection, graphs: dict[int, Graph]
+) -> Cleared:
     if found.run.version not in graphs:
         graphs[found.run.version], _ = await dags.graph_of(exchange, found.run.version)
     graph, instances = graphs[found.run.version], await tasks.instances_of(exchange, found)

@@ -64,7 +64,7 @@ async def one(exchange: Exchange, run_id: str = "", *, with_input: bool = False)
     raise Refusal(404, f"The DagRun with dag_id: `{dag_id}` and run_id: `{run_id[:250]}` was not found")
 
 
-async def several(exchange: Exchange, conditions: Sequence[Condition]) -> list[Any]:
+async def several(exchange: Exchange, conditions: Sequence[Condition]) -> list[airflow_pb2.DagRun]:
     """For a request that reads every matching run."""
     response = await find(exchange, conditions, limit=search.LIMIT_MAX)
     if response.total > search.LIMIT_MAX:

@@ -121,7 +121,7 @@ def _asset(dataset: lineage_pb2.Dataset, graphs: Mapping[str, graph.Graph]) -> v
     }
 
 
-async def _datasets(exchange: Exchange) -> list[Any]:
+async def _datasets(exchange: Exchange) -> list[lineage_pb2.Dataset]:
     request, found = lineage_pb2.ListDatasetsRequest(namespace=exchange.namespace), []
     while True:
         page = await exchange.call(_DATASETS, request)

@@ -145,7 +145,7 @@ async def get_log(exchange: Exchange) -> Reply:
     return Reply({"content": content, "continuation_token": None})
 
 
-async def _job_log(exchange: Exchange, found: Any, wanted: Any) -> list[str]:
+async def _job_log(exchange: Exchange, found: airflow_pb2.DagRun, wanted: Any) -> list[str]:
     request = step_job_pb2.GetStepLogsRequest(
         namespace=exchange.namespace,
         run=found.run.id,

@@ -45,7 +45,7 @@ def time(time_ms: int | None) -> str | None:
     return None if time_ms is None else (EPOCH + timedelta(milliseconds=time_ms)).isoformat().replace("+00:00", "Z")
 
 
-def duration_ms(each: Any) -> int | None:
+def duration_ms(each: airflow_pb2.TaskInstance) -> int | None:
     return each.ended_ms - each.started_ms if each.ended_ms and each.started_ms else None
 
 
@@ -138,7 +138,7 @@ def task(graph: Graph, node: Node, owner: str) -> Body:
     }
 
 
-def logical_date_ms(found: Any) -> int | None:
+def logical_date_ms(found: airflow_pb2.DagRun) -> int | None:
     return found.logical_date_ms if found.HasField("logical_date_ms") else None
 
 

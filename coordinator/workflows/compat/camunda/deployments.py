@@ -180,7 +180,7 @@ async def _dependents(exchange: Exchange, deployment: _Deployment) -> list[workf
     return [each for each in found if each is not None]
 
 
-def _relinked(stored: Any, deployment: _Deployment) -> workflow_pb2.PutWorkflowRequest | None:
+def _relinked(stored: workflow_pb2.Workflow, deployment: _Deployment) -> workflow_pb2.PutWorkflowRequest | None:
     before = convert.from_proto(stored.spec, WorkflowSpec)
     if (after := links.attach(before, deployment.resources, links.links_of(before, pinned=False))) == before:
         return None

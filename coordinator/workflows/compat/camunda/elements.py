@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.camunda import keys, searching, visits
@@ -50,7 +50,7 @@ def _root(run: visit_pb2.RunVisits) -> Item:
     }
 
 
-def _element(run: Any, visit: visit_pb2.StepVisit) -> Item:
+def _element(run: visit_pb2.RunVisits, visit: visit_pb2.StepVisit) -> Item:
     """The steps of a workflow in YAML have the type UNKNOWN."""
     kind = re.sub(r"(?=[A-Z])", "_", visit.element).upper() if _BPMN.fullmatch(visit.element) else "UNKNOWN"
     return _process(run) | {
@@ -103,7 +103,7 @@ def _job_state(visit: visit_pb2.StepVisit) -> str:
     return "FAILED" if visit.error.code in ("", "WorkerError") else "ERROR_THROWN"
 
 
-def _job(run: Any, visit: visit_pb2.StepVisit) -> Item:
+def _job(run: visit_pb2.RunVisits, visit: visit_pb2.StepVisit) -> Item:
     key, state = keys.inner(run.run.id, visit.token), _job_state(visit)
     return _process(run) | {
         **dict.fromkeys(("deniedReason", "isDenied", "businessId")),
