@@ -7,7 +7,7 @@ import contextlib
 import json
 import random
 from collections.abc import Awaitable, Coroutine
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import structlog
 
@@ -109,7 +109,7 @@ class Agent:
             await self._node.storage.refresh_metrics()
             await self._node.ingress.refresh_metrics()
 
-    async def _until_stopped(self, work: Coroutine[Any, Any, T]) -> T:
+    async def _until_stopped(self, work: Coroutine[object, object, T]) -> T:
         """The result of `work`. Raises CancelledError if the agent is stopped first."""
         working = asyncio.ensure_future(work)
         stopping = asyncio.ensure_future(self._stopping.wait())
@@ -183,7 +183,7 @@ class Agent:
             self._stand_in.close(handed_over())
             log.info("agent.stopped")
 
-    def _core_jobs(self, node: Node) -> list[Coroutine[Any, Any, None]]:
+    def _core_jobs(self, node: Node) -> list[Coroutine[object, object, None]]:
         """Lists the jobs without which the agent must not go on. It exits when one of them ends."""
         connected = node.calls.is_connected
         jobs = [

@@ -28,7 +28,6 @@ import stat
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import yaml
 
@@ -370,7 +369,7 @@ class _Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[mi
     """Writes certificates as readable block scalars."""
 
 
-def _write_text(dumper: _Dumper, value: str) -> Any:
+def _write_text(dumper: _Dumper, value: str) -> object:
     style = "|" if value.startswith("-----BEGIN ") else None
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=style)
 

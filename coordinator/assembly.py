@@ -483,7 +483,7 @@ class Coordinator:
             stopping.cancel()
         self._raise_ended(done - {stopping})
 
-    def _raise_ended(self, tasks: Iterable[asyncio.Task[Any]]) -> None:
+    def _raise_ended(self, tasks: Iterable[asyncio.Task[object]]) -> None:
         for task in tasks:
             error = task.exception()
             if isinstance(error, CloudlessError):
@@ -517,7 +517,7 @@ class Coordinator:
         else:
             log.info("coordinator.leadership_handed_over", to=leader)
 
-    def _run(self, work: Coroutine[Any, Any, Any], name: str) -> None:
+    def _run(self, work: Coroutine[object, object, object], name: str) -> None:
         self._tasks.append(asyncio.create_task(work, name=name))
 
     async def _fail_with_store(self) -> None:

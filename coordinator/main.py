@@ -217,7 +217,7 @@ def _runner() -> Any:
         import uvloop
     except ImportError:
 
-        def plain(main: Coroutine[Any, Any, None]) -> None:
+        def plain(main: Coroutine[object, object, None]) -> None:
             asyncio.run(main)
 
         return plain

@@ -16,7 +16,7 @@ import os
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, NoReturn
+from typing import NoReturn
 
 import typer
 
@@ -85,7 +85,7 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
     return code
 
 
-def _answer(arguments: list[str], app: App) -> Any:
+def _answer(arguments: list[str], app: App) -> object:
     if app.completes:
         from cloudless.ctl.cli import completion
 

@@ -285,7 +285,7 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
     return EXIT_FAILED if problem else 0
 
 
-def _as_json(terms: Terms) -> dict[str, Any]:
+def _as_json(terms: Terms) -> dict[str, object]:
     return {
         "share": terms.share,
         "cpuMillis": terms.cpu_millis,
@@ -328,7 +328,7 @@ def _now(state: dict[str, Any]) -> str:
     return f"not accepting work ({state['reason']}: {state['message']}), {running}, since {_time(state['sinceMs'])}"
 
 
-def _warnings(state: dict[str, Any]) -> list[tuple[str, str]]:
+def _warnings(state: dict[str, object]) -> list[tuple[str, str]]:
     return [("warning", text) for text in owner_status.warnings(state)]
 
 
@@ -431,7 +431,7 @@ def _hours(config: AgentConfig, terms: Terms) -> str:
     return f"{', '.join(terms.hours)} (it is {hours.show(weekday, minute)}: {'open' if within else 'closed'}{until})"
 
 
-def _wait_for_agent(config: AgentConfig, condition: Callable[[dict[str, Any]], bool]) -> str:
+def _wait_for_agent(config: AgentConfig, condition: Callable[[dict[str, object]], bool]) -> str:
     """Waits briefly for the agent to pick up the change."""
     deadline = time.monotonic() + _APPLY_TIMEOUT_S
     while state := _state(config):

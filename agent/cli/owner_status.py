@@ -11,7 +11,7 @@ from cloudless.agent.owner.contribution import Ledger
 from cloudless.wording import counted
 
 
-def document(ledger: Ledger, state: dict[str, Any]) -> dict[str, Any]:
+def document(ledger: Ledger, state: dict[str, object]) -> dict[str, object]:
     """`state`: the running agent's; empty if none runs. The replicas are then those that it last saw."""
     shares = ledger.namespaces.values()
     return {

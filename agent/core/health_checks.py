@@ -7,7 +7,7 @@ failures in a row. Each interval runs from the end of one check, or from the con
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.core.spec import HealthCheck
 from cloudless.core.violations import DURATION_MS_MAX
@@ -19,7 +19,7 @@ _SHELL: Final = ("/bin/sh", "-c")
 _NS_PER_MS: Final = 1_000_000
 
 
-def of_image(config: Mapping[str, Any]) -> HealthCheck | None:
+def of_image(config: Mapping[str, object]) -> HealthCheck | None:
     """The HEALTHCHECK of an image's configuration, which is untrusted. It has no command if its test is NONE."""
     stated = config.get("Healthcheck")
     if not isinstance(stated, Mapping):
@@ -40,11 +40,11 @@ def of_image(config: Mapping[str, Any]) -> HealthCheck | None:
     )
 
 
-def _words(value: Any) -> tuple[str, ...]:
+def _words(value: object) -> tuple[str, ...]:
     return tuple(value) if isinstance(value, list) and all(isinstance(word, str) for word in value) else ()
 
 
-def _number(value: Any) -> int:
+def _number(value: object) -> int:
     return value if type(value) is int and value > 0 else 0
 
 

@@ -61,7 +61,7 @@ def parse_document(data: bytes) -> Mapping[str, Any]:
     return document
 
 
-def parse_manifest(document: Mapping[str, Any]) -> tuple[Mapping[str, Any], tuple[Mapping[str, Any], ...]]:
+def parse_manifest(document: Mapping[str, object]) -> tuple[Mapping[str, Any], tuple[Mapping[str, Any], ...]]:
     """The config and layer descriptors of a manifest, checked. Raises BadDocument."""
     layers = document.get("layers")
     if not isinstance(layers, list) or len(layers) > LAYERS_MAX:
@@ -97,7 +97,7 @@ def check_descriptor(value: object) -> Mapping[str, Any]:
     return value
 
 
-def choose_platform(manifests: object, platform: Platform) -> list[Mapping[str, Any]]:
+def choose_platform(manifests: object, platform: Platform) -> list[Mapping[str, object]]:
     """The descriptors of an index that this platform can run, the best first. Raises BadDocument."""
     if not isinstance(manifests, list):
         raise BadDocument("an index has no manifests")

@@ -30,7 +30,7 @@ def candidates(manifests: object, platform: Platform, *, name: str) -> Sequence[
     )
 
 
-def check_config(config: Mapping[str, Any], platform: Platform, *, name: str) -> None:
+def check_config(config: Mapping[str, object], platform: Platform, *, name: str) -> None:
     """Raises FailedPrecondition(PlatformMissing) for the config of another platform's image."""
     system, architecture = config.get("os") or "linux", config.get("architecture")
     if system != platform.os or architecture not in (None, "", platform.architecture):
@@ -38,6 +38,6 @@ def check_config(config: Mapping[str, Any], platform: Platform, *, name: str) ->
         raise FailedPrecondition(what, reason=PLATFORM_MISSING, remedy=_REMEDY)
 
 
-def _platform_name(platform: Mapping[str, Any]) -> str:
+def _platform_name(platform: Mapping[str, object]) -> str:
     parts = [str(platform.get(key, "")) for key in ("os", "architecture", "variant")]
     return "/".join(part for part in parts if part)[:64]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final
+from typing import Final
 
 from cloudless.agent.logs.chunks import LogChunk
 from cloudless.agent.logs.follower import LogFollower
@@ -16,7 +16,7 @@ DESTINATION: Final = "archive"
 class ArchiveSender:
     """Event loop only. `append` calls `AppendLogs`."""
 
-    def __init__(self, follower: LogFollower, append: Callable[[Any], Awaitable[Any]]) -> None:
+    def __init__(self, follower: LogFollower, append: Callable[[object], Awaitable[object]]) -> None:
         self._follower, self._append = follower, append
         self._enabled: bool | None = None  # None: no coordinator has said yet
         self._changed = asyncio.Event()

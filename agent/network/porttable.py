@@ -6,7 +6,6 @@ import asyncio
 import functools
 from collections.abc import Awaitable, Callable
 from ipaddress import IPv4Address
-from typing import Any
 
 import structlog
 
@@ -22,7 +21,7 @@ log = structlog.get_logger(__name__)
 class PortTable:
     """Event loop only. `run` calls a function in a thread. `ipv6` is None if this node has no IPv6."""
 
-    def __init__(self, ports: HostPorts, run: Callable[..., Awaitable[Any]], ipv6: Embedding | None) -> None:
+    def __init__(self, ports: HostPorts, run: Callable[..., Awaitable[object]], ipv6: Embedding | None) -> None:
         self.writing = asyncio.Lock()  # one writer at a time
         self._ports = ports
         self._run = run

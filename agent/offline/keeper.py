@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 import structlog
 
@@ -272,6 +272,6 @@ class Keeper:
             log.warning("offline.not_sealed", cause=cause)
         self._failure = cause
 
-    async def _call(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def _call(self, work: Callable[..., T], *arguments: object) -> T:
         async with self._lock:
             return await run_to_completion(asyncio.to_thread(work, *arguments))

@@ -148,8 +148,8 @@ class _Mutual(QuicConnection):
         context._server_handle_certificate_verify = _verifying(context, context._server_handle_certificate_verify, own)
 
 
-def _refusing_none(context: Any, handle: Callable[[Any], None]) -> Callable[[Any], None]:
-    def handle_certificate(message: Any) -> None:
+def _refusing_none(context: Any, handle: Callable[[object], None]) -> Callable[[object], None]:
+    def handle_certificate(message: object) -> None:
         handle(message)
         if context._peer_certificate is None:
             raise tls.AlertHandshakeFailure("a certificate of the fabric is required")
@@ -157,8 +157,8 @@ def _refusing_none(context: Any, handle: Callable[[Any], None]) -> Callable[[Any
     return handle_certificate
 
 
-def _verifying(context: Any, handle: Callable[[Any], None], own: Credentials) -> Callable[[Any], None]:
-    def handle_certificate_verify(message: Any) -> None:
+def _verifying(context: Any, handle: Callable[[object], None], own: Credentials) -> Callable[[object], None]:
+    def handle_certificate_verify(message: object) -> None:
         verify(context._peer_certificate, context._peer_certificate_chain, own, now_ms=int(time.time() * 1000))
         handle(message)  # verifies possession of the certificate's key
 

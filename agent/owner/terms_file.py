@@ -109,7 +109,7 @@ def write_pause(path: Path, *, until_ms: int | None) -> None:
     _write(path, text.encode())
 
 
-def stated_in(path: Path) -> dict[str, Any]:
+def stated_in(path: Path) -> dict[str, object]:
     """The file's keys and their values as written; empty without a file. Raises InvalidArgument, as `read_terms`."""
     if not path.exists():
         return {}
@@ -118,7 +118,7 @@ def stated_in(path: Path) -> dict[str, Any]:
     return {name: value for (name,), value in read_file(path, known).items()}
 
 
-def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, Any]) -> Terms:
+def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, object]) -> Terms:
     """Validates these keys against the settings, then replaces the file atomically. Raises InvalidArgument
     (BadOwnerTerms), which leaves the file unchanged, and OSError."""
     plain = {name: _plain(value) for name, value in stated.items()}
@@ -144,7 +144,7 @@ def _write(path: Path, data: bytes) -> None:
     write_atomic(path, data, durable=True, owner=(directory.st_uid, directory.st_gid) if is_foreign else None)
 
 
-def _plain(value: Any) -> Any:
+def _plain(value: Any) -> object:
     """Unquotes a number or boolean for readability, if its text stays the same."""
     with contextlib.suppress(ValueError, TypeError, RecursionError):
         parsed = json.loads(value)
@@ -159,7 +159,7 @@ def _bad(message: str) -> InvalidArgument:
     )
 
 
-def _to_yaml(value: Any) -> str:
+def _to_yaml(value: object) -> str:
     import yaml  # most agents never write the file
 
     return yaml.safe_dump(value, sort_keys=False)

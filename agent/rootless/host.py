@@ -123,7 +123,7 @@ def loopback_target(address: str) -> tuple[str, int] | None:
     return None
 
 
-def _relay_to(host: str, port: int) -> Callable[..., Coroutine[Any, Any, None]]:
+def _relay_to(host: str, port: int) -> Callable[..., Coroutine[object, object, None]]:
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
             far_reader, far_writer = await asyncio.open_connection(host, port)

@@ -236,7 +236,7 @@ def _gap(what: str, paths: list[str]) -> str:
     return f"{len(paths)} file(s) {what}, and are missing or of an earlier time: {named}"
 
 
-def _load(path: Path, header: list[Any]) -> dict[str, _Version]:
+def _load(path: Path, header: list[object]) -> dict[str, _Version]:
     with contextlib.suppress(OSError, ValueError, TypeError, LookupError):
         found, rows = json.loads(path.read_bytes())
         if found == header:

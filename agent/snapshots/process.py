@@ -18,7 +18,7 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from cloudless.agent.snapshots import freeze_guard
 from cloudless.backups.repository.progress import Progress
@@ -54,7 +54,7 @@ def explain(error: CloudlessError | OSError) -> tuple[str, str]:
     return "VolumeUnavailable", f"cannot use the volume: {error.strerror or error}"
 
 
-def main(run: Callable[[dict[str, Any], Progress], None]) -> None:
+def main(run: Callable[[dict[str, object], Progress], None]) -> None:
     gc.set_threshold(100_000, 100, 100)  # a listing has millions of objects, and collecting often doubles its time
     job, progress, writing = json.loads(sys.stdin.buffer.readline()), Progress(), threading.Lock()
 

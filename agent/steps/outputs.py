@@ -12,7 +12,7 @@ import os
 import stat
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from cloudless.agent.logs.files import read_base, rotated
 from cloudless.agent.runtime.step_variables import FILES, OUTPUT
@@ -78,7 +78,7 @@ def unmasked_fields(spec: WorkloadSpec) -> frozenset[str]:
     return frozenset(name.strip() for each in stated for name in each.split(","))
 
 
-def _redacted(value: Any, redact: Callable[[str], str], unmasked: Collection[str] = ()) -> Any:
+def _redacted(value: object, redact: Callable[[str], str], unmasked: Collection[str] = ()) -> object:
     if isinstance(value, dict):
         kept = {key: each for key, each in value.items() if key in unmasked}
         return {redact(key): _redacted(each, redact) for key, each in value.items() if key not in kept} | kept

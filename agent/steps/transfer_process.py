@@ -38,7 +38,7 @@ def _do(order: dict[str, Any], data: Sequence[bytes]) -> None:
             downloads.place(bucket, downloads.StepInputs(**order["inputs"]))
 
 
-def _answer(order: dict[str, Any], data: Sequence[bytes]) -> None:
+def _answer(order: dict[str, object], data: Sequence[bytes]) -> None:
     failure: list[object] = []
     try:
         _do(order, data)

@@ -84,7 +84,7 @@ class CoordinatorClient:
             age_ms = max(clock.monotonic_ms() - sent_ms, clock.now_ms() - sent_at_ms, 1)
             metadata = (metadata[0], (REQUEST_AGE_METADATA, str(age_ms)))
 
-    async def _attempt(self, method: str, request: Any, metadata: tuple[tuple[str, str], ...]) -> Any:
+    async def _attempt(self, method: str, request: Any, metadata: tuple[tuple[str, str], ...]) -> object:
         if (connection := self.connection) is None:
             raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
         try:

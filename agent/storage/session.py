@@ -113,7 +113,7 @@ class StorageSession:
             raise connection.explain(error) from None
         raise Unavailable("the coordinator ended the session", reason="StreamClosed")
 
-    async def _write(self, call: Any) -> None:
+    async def _write(self, call: object) -> None:
         """If a write fails, the reading task gets the cause."""
         due = self._view.report_due
         with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.BaseError, asyncio.InvalidStateError):

@@ -10,7 +10,7 @@ import contextlib
 import socket
 from collections.abc import Coroutine, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 import structlog
@@ -110,7 +110,7 @@ class Standby:
         self._peers.close()
         await cancel_all(self._tasks)
 
-    def _watch(self, work: Coroutine[Any, Any, None], cause: str) -> None:
+    def _watch(self, work: Coroutine[object, object, None], cause: str) -> None:
         """The process is needed once `work` ends. It also takes over after a failure, which must not stop the agent."""
 
         def ended(task: asyncio.Task[None]) -> None:

@@ -7,14 +7,14 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import CancelledError, Future
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import TypeVar
 
 A = TypeVar("A")
 R = TypeVar("R")
 
 
 @contextmanager
-def blocking(function: Callable[[A], Coroutine[Any, Any, R]]) -> Iterator[Callable[[A], R]]:
+def blocking(function: Callable[[A], Coroutine[object, object, R]]) -> Iterator[Callable[[A], R]]:
     """Enter it in the event loop. After its exit, every call raises CancelledError: a thread cannot be cancelled, and
     must not go on writing for a task that was."""
     loop, lock, running, is_open = asyncio.get_running_loop(), threading.Lock(), set[Future[R]](), True

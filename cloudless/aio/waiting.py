@@ -35,7 +35,7 @@ async def first_done(*work: asyncio.Future[Any]) -> None:
         return
     woken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
-    def wake(_: asyncio.Future[Any]) -> None:
+    def wake(_: asyncio.Future[object]) -> None:
         if not woken.done():
             woken.set_result(None)
 

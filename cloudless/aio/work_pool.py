@@ -109,7 +109,7 @@ class _Pool:
             future.add_done_callback(partial(self._forget, share))
             return await asyncio.shield(future)
 
-    def _forget(self, share: str, future: asyncio.Future[Any]) -> None:
+    def _forget(self, share: str, future: asyncio.Future[object]) -> None:
         if self._running.get(share) is future:
             del self._running[share]
         future.exception()  # else asyncio logs the failure of abandoned work
@@ -135,7 +135,7 @@ async def run(share: str, function: Callable[..., T], *args: Any, size_bytes: in
     return await _POOLS[loop].run(share, partial(function, *args), size_bytes)
 
 
-async def compute(share: str, function: Callable[..., T], *args: Any, size_bytes: int = 0) -> T:
+async def compute(share: str, function: Callable[..., T], *args: object, size_bytes: int = 0) -> T:
     """As `run`, for a pure function that reports its cost to `allowance.spend`. A cheap call runs inline."""
     try:
         return Allowance().call(partial(function, *args) if args else function)

@@ -52,7 +52,7 @@ def main(words: Sequence[str]) -> int:
     return 0
 
 
-def _notices(files: Sequence[str]) -> Iterator[dict[str, Any]]:
+def _notices(files: Sequence[str]) -> Iterator[dict[str, object]]:
     """Yields compatibility warnings for the DAG files and the project modules that they or their tasks import."""
     _limit_time()
     loaded = {os.path.relpath(each) for each in map(_file_of, list(sys.modules.values())) if each}
@@ -67,14 +67,14 @@ def _notices(files: Sequence[str]) -> Iterator[dict[str, Any]]:
             yield {"at": (name, line), "message": message, "remedy": remedy}
 
 
-def _file_of(module: Any) -> str:
+def _file_of(module: object) -> str:
     """Empty for a module that is not the project's."""
     path = str(getattr(module, "__dict__", {}).get("__file__"))
     return path if path.startswith(os.getcwd() + os.sep) and path.endswith(".py") else ""
 
 
 def _limit_time() -> None:
-    def expire(*_: Any) -> None:
+    def expire(*_: object) -> None:
         raise SystemExit(f"importing the file takes more than {_IMPORT_S} s")
 
     signal.signal(signal.SIGALRM, expire)
@@ -85,7 +85,7 @@ def _record_places(name: str, position: int) -> None:
     method = getattr(DAG, name)
 
     @functools.wraps(method)
-    def recording(*args: Any, **kwargs: Any) -> Any:
+    def recording(*args: object, **kwargs: object) -> object:
         if len(args) > position and (place := _place(traceback.walk_stack(sys._getframe()))):
             _places.setdefault(id(args[position]), (args[position], place))
         if kwargs.keys() & {"schedule_interval", "timetable"} or (name == "__init__" and WRITTEN_FOR in os.environ):
@@ -102,11 +102,11 @@ def _place(frames: Iterable[tuple[Any, int]]) -> tuple[str, int] | None:
     return next(((os.path.relpath(file), line) for file, line in found if file.startswith(own)), None)
 
 
-def _at(item: Any, file: str) -> tuple[str, int]:
+def _at(item: object, file: str) -> tuple[str, int]:
     return _places.get(id(item), (item, (file, 1)))[1]
 
 
-def _error(error: BaseException, otherwise: tuple[str, int]) -> dict[str, Any]:
+def _error(error: BaseException, otherwise: tuple[str, int]) -> dict[str, object]:
     at = _place(reversed(list(traceback.walk_tb(error.__traceback__)))) or otherwise
     if isinstance(error, SyntaxError) and error.filename and os.path.exists(error.filename):
         at = os.path.relpath(error.filename), error.lineno or 1
@@ -118,7 +118,7 @@ def _seconds(value: Any) -> float:
     return value.total_seconds() if isinstance(value, timedelta) else float(value or 0)
 
 
-def _dag(dag: Any, file: str) -> dict[str, Any]:
+def _dag(dag: Any, file: str) -> dict[str, object]:
     dag.validate()
     dag.check_cycle()
     start, end = timetables.bounds(dag)
@@ -159,7 +159,7 @@ def _is_paused(dag: Any) -> bool:
     return os.environ.get("AIRFLOW__CORE__DAGS_ARE_PAUSED_AT_CREATION", "").strip().lower() in ("true", "t", "1")
 
 
-def _is_set(dag: Any, name: str) -> bool:
+def _is_set(dag: object, name: str) -> bool:
     """False differs from the default only where that is None."""
     value = getattr(dag, name)
     return value is not None if name == "rerun_with_latest_version" else bool(value)
@@ -171,11 +171,11 @@ def _differs(name: str, value: Any) -> bool:
     return value is not None and value != _OPERATOR_DEFAULTS[name]
 
 
-def _stated(item: Any, *names: str) -> list[str]:
+def _stated(item: object, *names: str) -> list[str]:
     return [name for name in names if getattr(item, name, None)]
 
 
-def _timetable(dag: Any) -> dict[str, Any]:
+def _timetable(dag: Any) -> dict[str, object]:
     if timetables.is_implicit(dag):
         return {}
     timetable = dag.timetable
@@ -186,7 +186,7 @@ def _timetable(dag: Any) -> dict[str, Any]:
     } | (_mappers(timetable) if hasattr(timetable, "default_partition_mapper") else {})
 
 
-def _mappers(timetable: Any) -> dict[str, Any]:
+def _mappers(timetable: Any) -> dict[str, object]:
     try:
         own = [(_condition(x), partitions.described(each)) for x, each in timetable.partition_mapper_config.items()]
         return {"mapper": partitions.described(timetable.default_partition_mapper), "mappers": own}
@@ -194,19 +194,19 @@ def _mappers(timetable: Any) -> dict[str, Any]:
         return {"custom_mapper": str(error)}
 
 
-def _condition(asset: Any) -> dict[str, Any]:
+def _condition(asset: object) -> dict[str, object]:
     if hasattr(asset, "objects"):
         return {"any" if type(asset).__name__ == "AssetAny" else "all": [_condition(each) for each in asset.objects]}
     names = {name: getattr(asset, name, "") for name in ("name", "uri")}
     return {**names, "alias": isinstance(asset, AssetAlias), "watched": bool(getattr(asset, "watchers", ()))}
 
 
-def _assets(items: Iterable[Any]) -> list[dict[str, Any]]:
+def _assets(items: Iterable[object]) -> list[dict[str, object]]:
     known = (each for each in items if isinstance(each, Asset | AssetAlias) or type(each).__name__.endswith("Ref"))
     return [_condition(each) for each in known]
 
 
-def _task(task: Any, file: str) -> dict[str, Any]:
+def _task(task: Any, file: str) -> dict[str, object]:
     cls = task.operator_class if task.is_mapped else type(task)
     groups = list(task.iter_mapped_task_groups())
     expansions = [each._expand_input for each in groups]
@@ -251,12 +251,12 @@ def _task(task: Any, file: str) -> dict[str, Any]:
     }
 
 
-def _expansion(expand_input: Any) -> dict[str, Any]:
+def _expansion(expand_input: Any) -> dict[str, object]:
     value = expand_input.value
     return {"op": "product", "of": list(map(_length, value.values()))} if isinstance(value, dict) else _length(value)
 
 
-def _length(value: Any) -> dict[str, Any]:
+def _length(value: Any) -> dict[str, object]:
     from airflow.sdk.definitions._internal.types import is_arg_set
 
     if not isinstance(value, XComArg):

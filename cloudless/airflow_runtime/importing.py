@@ -61,7 +61,7 @@ def _record(reads: set[str], provided: set[str]) -> None:
         is_own = os.path.realpath(frame.f_code.co_filename).startswith(project) and frame.f_code.co_filename[0] != "<"
         return is_own, frame.f_globals.get("__name__", "").partition(".")[0]
 
-    def recording_get_item(self: Any, key: Any) -> Any:
+    def recording_get_item(self: object, key: Any) -> object:
         is_lookup = isinstance(key, str) and not is_listing(sys._getframe(1))
         if is_lookup and (key.startswith(_PREFIXES) or key in provided or reader()[0]):
             reads.add(f"env:{key}")
@@ -70,7 +70,7 @@ def _record(reads: set[str], provided: set[str]) -> None:
     def is_listing(frame: Any) -> bool:
         return frame.f_code.co_name in ("__iter__", "copy") and bool(_PASSING_ON.fullmatch(frame.f_globals["__name__"]))
 
-    def recording_iterate(self: Any) -> Any:
+    def recording_iterate(self: object) -> object:
         is_own, package = reader()
         if is_own or package not in (*sys.stdlib_module_names, "airflow", "dotenv", __package__):
             reads.add("env:*")
@@ -96,7 +96,7 @@ def _parts(value: str) -> Iterator[str]:
     yield from (each for found in passwords for each in {found, unquote(found)} if len(each) >= _PASSWORD_MIN)
 
 
-def _without(value: Any, secret: str) -> Any:
+def _without(value: object, secret: str) -> object:
     if isinstance(value, dict):
         return {_without(key, secret): _without(each, secret) for key, each in value.items()}
     if isinstance(value, list):

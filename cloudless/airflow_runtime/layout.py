@@ -14,7 +14,6 @@ This is a stored format, whose version is in the names: a change needs new ones.
 from __future__ import annotations
 
 import re
-from typing import Any
 
 VOLUME = "airflow-workspace"
 ROOT = "/var/lib/airflow-workspace"  # in a task
@@ -29,7 +28,7 @@ XCOM_KEY = "$workspace"
 _XCOM_PATH = re.compile(r"xcoms/[0-9]{1,19}/[0-9a-f]{32}\.json")
 
 
-def xcom_path(value: Any) -> str | None:
+def xcom_path(value: object) -> str | None:
     """The file in the volume that a value stands for."""
     path = value.get(XCOM_KEY) if isinstance(value, dict) and value.keys() == {XCOM_KEY, "bytes"} else None
     return path if isinstance(path, str) and _XCOM_PATH.fullmatch(path) else None

@@ -52,10 +52,10 @@ class _StandIn(type):
         found = importlib.import_module(module)
         return getattr(found, name) if name else sys.modules[module.partition(".")[0]]
 
-    def __getattr__(cls, name: str) -> Any:
+    def __getattr__(cls, name: str) -> object:
         return getattr(cls._real(), name)
 
-    def __call__(cls, *arguments: Any, **named: Any) -> Any:
+    def __call__(cls, *arguments: Any, **named: Any) -> object:
         return cls._real()(*arguments, **named)
 
     def __instancecheck__(cls, value: Any) -> bool:
@@ -78,7 +78,7 @@ def lazily() -> Iterator[None]:
         builtins.__import__ = real
 
 
-def _stand_in(importer: str, module: str, names: Sequence[str]) -> Any:
+def _stand_in(importer: str, module: str, names: Sequence[str]) -> object:
     if module == "jsonschema" and importer in _CHECKING:
         return _NO_SCHEMAS
     if list(names) == ["ObjectStoragePath"] and importer == "airflow.sdk.definitions._internal.templater":

@@ -45,7 +45,7 @@ def _receipts(outputs: Iterable[Mapping[str, Any]]) -> list[str]:
     return [each["receipt"] for each in outputs if MASK not in each.get("receipt", MASK)]
 
 
-def _lost_triggers(own: Supervisor, space: Workspace) -> Iterator[dict[str, Any]]:
+def _lost_triggers(own: Supervisor, space: Workspace) -> Iterator[dict[str, object]]:
     """An event does not count if an earlier run has consumed it, or if its receipt may just have expired."""
     for event in own.triggers:
         if space.lacks(_receipts([event])):

@@ -18,7 +18,7 @@ class Unsupported(Exception):
     pass
 
 
-def of_run(dag: Any, run_type: str, time: Any, conf: dict[str, Any]) -> dict[str, Any]:
+def of_run(dag: Any, run_type: str, time: Any, conf: dict[str, Any]) -> dict[str, object]:
     """Fields of the DagRun whose input is `conf`."""
     kind, key, date = type(dag.timetable).__name__, conf.get("partitionKey"), conf.get("partitionTime")
     if "Partition" not in kind:
@@ -46,13 +46,13 @@ def excess(output: dict[str, Any]) -> str:
     return ""
 
 
-def _kind(item: Any, suffix: str) -> str:
+def _kind(item: object, suffix: str) -> str:
     if not type(item).__module__.startswith(("airflow.sdk.", "airflow.partition_mappers.")):
         raise Unsupported(type(item).__name__)
     return type(item).__name__.removesuffix(suffix)
 
 
-def described(mapper: Any) -> dict[str, Any]:
+def described(mapper: Any) -> dict[str, object]:
     """Raises Unsupported, with the name of a class."""
     limit = {"maxKeys": min(mapper.max_downstream_keys, _KEYS_MAX)} if getattr(mapper, "max_downstream_keys", 0) else {}
     if _kind(mapper, "Mapper") != "Rollup":
@@ -61,7 +61,7 @@ def described(mapper: Any) -> dict[str, Any]:
     return _windowed(mapper, "waitFor") | minimum | limit
 
 
-def _mapper(mapper: Any) -> dict[str, Any]:
+def _mapper(mapper: Any) -> dict[str, object]:
     kind = _kind(mapper, "Mapper")
     if kind.startswith("StartOf"):
         zone = getattr(mapper, "_timezone", None) or mapper.timezone
@@ -86,7 +86,7 @@ def _format(mapper: Any) -> str:
     return str(mapper.output_format or mapper.default_output_format) if timed else "%Y-%m-%dT%H:%M:%S"
 
 
-def _windowed(mapper: Any, field: str) -> dict[str, Any]:
+def _windowed(mapper: Any, field: str) -> dict[str, object]:
     window, kind = mapper.window, _kind(mapper.window, "Window")
     if kind == "Segment":
         return _mapper(mapper.upstream_mapper) | {field: sorted(window._segments)}

@@ -88,7 +88,7 @@ class ProjectFiles:
         except FileNotFoundError:
             return {"version": None, "seen": [], "files": {}, "obsolete": []}
 
-    def _store(self, record: dict[str, Any]) -> None:
+    def _store(self, record: dict[str, object]) -> None:
         (partial := self._own / "partial.json").unlink(missing_ok=True)
         with partial.open("w", encoding="utf-8") as file:
             json.dump(record, file)

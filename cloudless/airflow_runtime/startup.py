@@ -52,7 +52,7 @@ def _reading_settings_once(load: Any) -> Any:
     """Airflow's core and its SDK each read the long description of all settings, and change what they get."""
     read: dict[str, Any] = {}
 
-    def loaded(stream: Any, Loader: Any) -> Any:  # noqa: N803
+    def loaded(stream: Any, Loader: object) -> Any:  # noqa: N803
         fast = getattr(yaml, "CSafeLoader", Loader) if Loader is yaml.SafeLoader else Loader
         if not (name := str(getattr(stream, "name", ""))).endswith("/config_templates/config.yml"):
             return load(stream, fast)
@@ -63,12 +63,12 @@ def _reading_settings_once(load: Any) -> Any:
     return loaded
 
 
-def _module(name: str, **members: Any) -> ModuleType:
+def _module(name: str, **members: object) -> ModuleType:
     module = ModuleType(name)
     vars(module).update(members)
     return module
 
 
-def _parse_module(source: str) -> Any:
+def _parse_module(source: str) -> object:
     """Only tasks that run in another interpreter rewrite their source. They get the real libcst here."""
     return importlib.reload(sys.modules[_DECORATORS]).cst.parse_module(source)

@@ -78,7 +78,7 @@ def _await_input() -> dict[str, Any]:
     return dict(json.loads(path.read_bytes()))
 
 
-def _store(output: dict[str, Any] | None) -> int:
+def _store(output: dict[str, object] | None) -> int:
     """Returns the exit status."""
     if output is not None:
         Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output), encoding="utf-8")
@@ -235,7 +235,7 @@ def _attempt(own: Supervisor, reach: Callable[[int], None]) -> dict[str, Any] | 
     return _unsuccessful(state, error, own.output["xcom"], log)
 
 
-def _unsuccessful(state: Any, error: BaseException | None, xcom: dict[str, Any], log: Any) -> dict[str, Any]:
+def _unsuccessful(state: Any, error: BaseException | None, xcom: dict[str, object], log: Any) -> dict[str, Any]:
     cause = (type(error).__name__, str(error)) if error else ("TaskFailed", f"it ended as {state.value}")
     output: Any = _SKIPPED if state == "skipped" else _failed(*cause)
     if len(json.dumps(xcom)) > _DETAILS_BYTES_MAX:
@@ -271,7 +271,7 @@ def _prepare_waits(own: Supervisor) -> None:
     """A mapped task becomes an operator only inside the runner."""
     execute = task_runner._execute_task
 
-    def prepared(context: Any, ti: Any, log: Any) -> Any:
+    def prepared(context: object, ti: Any, log: object) -> Any:
         if not ti._ti_context_from_server.next_method:
             poking.prepare(ti.task, own.wait, own.output["xcom"])
         guard.interrupt_on_stop(AirflowTaskTerminated("the task was cancelled, or its node stopped it"))
@@ -298,7 +298,7 @@ def _is_skipped(own: Supervisor, task: Any) -> bool:
     return None in outputs and task.trigger_rule in ("all_success", "none_skipped")
 
 
-def _call_back(own: Supervisor) -> dict[str, Any] | None:
+def _call_back(own: Supervisor) -> dict[str, object] | None:
     kind = own.given["callback"]
     own.output = own.given["steps"][step_name(own.task_id)]["output"]
     own.output = own.output if isinstance(own.output, dict) and "xcom" in own.output else {"xcom": {}}

@@ -17,7 +17,7 @@ _RUNS_MAX = 200_000  # since the start date
 _NATIVE = ("Null", "Once", "Continuous", "CronDataInterval")
 
 
-def timed(dag: Any) -> Any:
+def timed(dag: Any) -> object:
     """The DAG's timetable, without a condition on assets beside it."""
     return getattr(dag.timetable, "timetable", dag.timetable)
 
@@ -39,11 +39,11 @@ def bounds(dag: Any) -> tuple[Any, Any]:
     return start, dag.end_date or (max(ends) if ends and all(ends) else None)
 
 
-def text(time: Any) -> str:
+def text(time: object) -> str:
     return str(pendulum.instance(time).in_timezone("UTC").strftime("%Y-%m-%dT%H:%M:%SZ")) if time else ""
 
 
-def described(dag: Any) -> dict[str, Any]:
+def described(dag: Any) -> dict[str, object]:
     timetable = timed(dag)
     if is_listed(timetable):
         return {"kind": type(timetable).__name__, **_listed(dag, core(timetable))}
@@ -93,7 +93,7 @@ def due_time(dag: Any, date: Any, *, first: bool) -> str:
     return str(pendulum.instance(date).in_timezone("UTC").isoformat(timespec="seconds")) if date else ""
 
 
-def is_listed(timetable: Any) -> bool:
+def is_listed(timetable: object) -> bool:
     kind = type(timetable).__name__.removesuffix("Timetable")
     if kind in ("DeltaTrigger", "DeltaDataInterval", "CronTrigger"):
         return not all(isinstance(_field(timetable, x) or timedelta(), timedelta) for x in ("delta", "interval"))
@@ -123,7 +123,7 @@ def _runs(timetable: Any, start: Any, end: Any = None) -> Iterator[Any]:
     raise ValueError(f"{type(timetable).__name__} has more than {_RUNS_MAX} runs; choose a later start_date")
 
 
-def _start(dag: Any, time: Any) -> Any:
+def _start(dag: Any, time: Any) -> object:
     return bounds(dag)[0] or time.start_of("year")
 
 

@@ -238,7 +238,7 @@ def _archive(sent: payload.Payload, digests: dict[str, str], supply: Supply, obs
     return submission.shared_archive(sent.tree, digests, supply)
 
 
-def _note_other_batch(send: Callable[[Call], Any], namespace: str, name: str, observer: Observer) -> None:
+def _note_other_batch(send: Callable[[Call], object], namespace: str, name: str, observer: Observer) -> None:
     if not name or (remote := Remote(send, namespace, name)).settings() is None:
         return
     state = f"has results that were not collected; `cloudlessctl delete workflow {name}` discards them"

@@ -66,7 +66,7 @@ def _require_whole(task: Task, ending: str) -> None:
         raise Failed("AnswerTruncated", f"the answer was cut off by {cause}")
 
 
-def _request(given: Mapping[str, Any], talk: inference.Conversation) -> dict[str, Any]:
+def _request(given: Mapping[str, object], talk: inference.Conversation) -> dict[str, Any]:
     """All tries share the request, so that none repeats what the server has refused."""
     request = {"model": talk.info.get("model", ""), "messages": talk.messages}
     for ours, theirs in (("temperature", "temperature"), ("maxTokens", "max_tokens")):
@@ -105,7 +105,7 @@ async def _ask(
             raise answer.failure(who, code=code, detail=detail)
 
 
-def _refuses_schema(request: dict[str, Any], answer: Response) -> bool:
+def _refuses_schema(request: dict[str, object], answer: Response) -> bool:
     is_refusal = answer.status in (400, 422, 500) and "response_format" in request
     return is_refusal and _ABOUT_SCHEMA.search(_error_of(answer)) is not None
 
@@ -126,7 +126,7 @@ def _adapt(request: dict[str, Any], answer: Response) -> bool:
     return bool(stated["schema"] != refused)
 
 
-def _completion(task: Task, answer: Response, who: str) -> tuple[str, Mapping[str, Any], str]:
+def _completion(task: Task, answer: Response, who: str) -> tuple[str, Mapping[str, object], str]:
     if not answer.complete:
         raise Failed("ValueTooLarge", f"the response of {who} is larger than 1 MiB; set maxTokens", incident=True)
     with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
@@ -141,7 +141,7 @@ def _completion(task: Task, answer: Response, who: str) -> tuple[str, Mapping[st
     raise Failed("InvalidResponse", f"{who} did not answer with a chat completion; check that its url ends in /v1")
 
 
-def _text_of(content: Any) -> Any:
+def _text_of(content: object) -> object:
     """Some servers send a list of parts, among which may be the model's reasoning."""
     if not isinstance(content, list):
         return content
@@ -158,5 +158,5 @@ def _error_of(answer: Response) -> str:
     return ""
 
 
-def _count(value: Any) -> int:
+def _count(value: object) -> int:
     return value if isinstance(value, int) and 0 <= value < 2**31 else 0

@@ -53,7 +53,7 @@ class Coordinator:
             closing.add_done_callback(self._closing.pop)
         raise failure
 
-    def _open(self) -> Any:
+    def _open(self) -> object:
         credentials = grpc.ssl_channel_credentials(self._read("CLOUDLESS_CA_FILE"))
         options = channel_options(self._environment["CLOUDLESS_TRUST_DOMAIN"])
         return grpc.aio.secure_channel(self._environment["CLOUDLESS_API"], credentials, options=options)

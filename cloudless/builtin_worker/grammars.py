@@ -24,14 +24,14 @@ def with_plain_patterns(schema: Any) -> Any:
     return schema
 
 
-def without_patterns(schema: Any) -> Any:
+def without_patterns(schema: object) -> object:
     schema = copy.deepcopy(schema)
     for part in _with_pattern(schema):
         del part["pattern"]
     return schema
 
 
-def _with_pattern(schema: Any) -> list[dict[str, Any]]:
+def _with_pattern(schema: object) -> list[dict[str, Any]]:
     parts = (part for _, part in schemas.subschemas(schema) if isinstance(part, dict))
     return [part for part in parts if isinstance(part.get("pattern"), str)]
 

@@ -31,7 +31,7 @@ async def execute(task: Task, outside: OutboundClient) -> Any:
     return {"status": answer.status, "headers": shown, "body": _decoded(answer)}
 
 
-def _encoded(body: Any, headers: dict[str, str]) -> bytes:
+def _encoded(body: object, headers: dict[str, str]) -> bytes:
     """Text is sent as it is, unless the author declares JSON: then it is a JSON string, and can add no structure."""
     if isinstance(body, str) and not _is_json(headers.get("content-type", "")):
         headers.setdefault("content-type", "text/plain; charset=utf-8")
@@ -40,7 +40,7 @@ def _encoded(body: Any, headers: dict[str, str]) -> bytes:
     return json_values.encode(body).encode()
 
 
-def _decoded(answer: Response) -> Any:
+def _decoded(answer: Response) -> object:
     if _is_json(answer.headers.get("content-type", "")):
         with contextlib.suppress(InvalidArgument):
             return json_values.decode(json_values.canonical(answer.text, "the body"))

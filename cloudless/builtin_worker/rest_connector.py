@@ -55,7 +55,7 @@ async def execute(task: Task, outside: OutboundClient) -> Any:
         raise Failed("ExpressionFailed", f"an expression of the connector: {error}", permanent=True) from None
 
 
-def _result(task: Task, response: dict[str, Any], failure: Failed | None) -> Any:
+def _result(task: Task, response: dict[str, object], failure: Failed | None) -> object:
     given, now_ms = task.input, int(time.time() * 1000)
     if failure is None:
         variables = connectors.result_variables(
@@ -79,14 +79,14 @@ def _result(task: Task, response: dict[str, Any], failure: Failed | None) -> Any
     raise Failed(as_text(verdict["code"]), message, permanent=True, business_payload=payload)
 
 
-def _timeout_s(request: Mapping[str, Any]) -> int | None:
+def _timeout_s(request: Mapping[str, object]) -> int | None:
     """A timeout of 0 means none."""
     given = (str(request.get(f"{phase}TimeoutInSeconds")) for phase in ("connection", "read"))
     seconds = [int(each[:6]) if each.isdecimal() else _TIMEOUT_S for each in given]
     return sum(seconds) if all(seconds) else None
 
 
-async def _send(task: Task, request: Mapping[str, Any], outside: OutboundClient) -> Response:
+async def _send(task: Task, request: Mapping[str, object], outside: OutboundClient) -> Response:
     url, method = parse_url(request.get("url")), as_text(request.get("method") or "GET").upper()
     if method not in ("GET", "HEAD", "OPTIONS", *_WITH_BODY):
         raise _invalid("its method is not one of HTTP")
@@ -135,18 +135,18 @@ def _basic(user: str, password: str) -> str:
     return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
 
-def _context(request: Mapping[str, Any], field: str) -> dict[str, Any]:
+def _context(request: Mapping[str, object], field: str) -> dict[str, object]:
     if not isinstance(value := request.get(field) or {}, dict):
         raise _invalid(f"its {field} must be a context")
     return {name: each for name, each in value.items() if each is not None}
 
 
-def _form(fields: Mapping[str, Any]) -> bytes:
+def _form(fields: Mapping[str, object]) -> bytes:
     given = {name: as_text(value) for name, value in fields.items() if value is not None}
     return urlencode(given, quote_via=quote).encode()
 
 
-def _encoded(body: Any, headers: dict[str, str]) -> bytes:
+def _encoded(body: object, headers: dict[str, str]) -> bytes:
     """Text is sent as it is, also as JSON: models write whole documents that way."""
     media_type = headers.setdefault("content-type", JSON).lower()
     if isinstance(body, dict) and media_type.startswith("multipart/"):
@@ -162,7 +162,7 @@ def _shown(answer: Response) -> dict[str, Any]:
     return {"status": answer.status, "reason": reason, "headers": headers, "body": _decoded(answer)}
 
 
-def _decoded(answer: Response) -> Any:
+def _decoded(answer: Response) -> object:
     with contextlib.suppress(InvalidArgument):
         return json_values.decode(json_values.canonical(answer.text, "the body"))
     return answer.text

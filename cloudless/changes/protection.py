@@ -61,7 +61,7 @@ def settings(resource: Resource | None) -> dict[str, Any]:
     return {name: value for name, value in values if value}
 
 
-def is_restricted(ingress_spec: Any) -> bool:
+def is_restricted(ingress_spec: object) -> bool:
     """Much faster than `settings`, for a search through all routes."""
     return any(_RESTRICTIONS(ingress_spec))
 

@@ -39,7 +39,7 @@ class Way(NamedTuple):
         return name if "/" in name else ""
 
 
-def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterable[Any]] = tuple) -> Iterator[Way]:
+def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterable[object]] = tuple) -> Iterator[Way]:
     """`find` gives the other resources that an audience depends on, and `configs` its namespace's proxy configs."""
     if resource is None:
         return
@@ -85,7 +85,7 @@ def _through_route(audience: Audience, bucket: Resource | None, *, is_site: bool
     return CLOSED if is_site else replace(audience, credential=ACCESS_KEY)
 
 
-def _port(resource: Resource, number: int, protocol: Any, node_address: str, target: str) -> Way:
+def _port(resource: Resource, number: int, protocol: object, node_address: str, target: str) -> Way:
     suffix = "/udp" if str(protocol).upper().endswith("UDP") else ""
     bound = f" of {node_address}" if node_address not in ("", "0.0.0.0", "::") else ""  # noqa: S104 - only compared
     address = f"port {number}{suffix}{bound}" if number else f"a port that the fabric chooses{bound}"

@@ -119,7 +119,7 @@ class AsyncTasks:
         """Gives it back to its candidates."""
         return await run(self._transport, _runs.task("ReleaseHumanTask", task))
 
-    async def complete(self, task: HumanTask, output: Any, *, comment: str = "") -> None:
+    async def complete(self, task: HumanTask, output: object, *, comment: str = "") -> None:
         """Submits a form. Raises InvalidArgument if `output` does not match its schema; the task then stays open."""
         await run(self._transport, _runs.complete(task, output, comment))
 

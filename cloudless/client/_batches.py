@@ -10,7 +10,6 @@ import os
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import CancelledError
 from pathlib import Path
-from typing import Any
 
 from cloudless.api.call import Call
 from cloudless.batch.model import MapOptions, MapResult, MapSummary, Observer
@@ -60,7 +59,7 @@ def _checked(value: object) -> str | Path:
 
 
 def run(
-    send: Callable[[Call], Any],
+    send: Callable[[Call], object],
     namespace: str,
     inputs: Iterable[str | Path | Sequence[str | Path]],
     command: Sequence[str],

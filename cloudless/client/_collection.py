@@ -113,7 +113,7 @@ class Collection(Generic[T]):
         return {"id" if self._has_ids else "name": name, **scope}
 
     def _query(
-        self, rpc: Rpc[Any, Any], namespace: str | None, all_namespaces: bool, selector: str, **fields: Any
+        self, rpc: Rpc[object, object], namespace: str | None, all_namespaces: bool, selector: str, **fields: object
     ) -> Any:
         if namespace and all_namespaces:
             raise InvalidArgument("both namespace and all_namespaces are given", remedy="leave out one of them")

@@ -22,7 +22,7 @@ def start(namespace: str, workflow: str, input: Any, key: str) -> Steps[Workflow
     return decode((yield Call(_SERVICE, "StartWorkflowRun", request, write=True)).run, WorkflowRun)
 
 
-def unary(method: str, namespace: str, id: int, **fields: Any) -> Steps[WorkflowRun]:
+def unary(method: str, namespace: str, id: int, **fields: object) -> Steps[WorkflowRun]:
     """Calls an RPC that names a run and returns it."""
     return decode((yield call(method, namespace=namespace, id=id, **fields)).run, WorkflowRun)
 
@@ -122,7 +122,7 @@ def find_task(namespace: str, run_id: int, step: str, token: int) -> Steps[Human
     return decode(response.task, HumanTask)
 
 
-def complete(task: HumanTask, output: Any, comment: str) -> Steps[None]:
+def complete(task: HumanTask, output: object, comment: str) -> Steps[None]:
     yield _task_call("CompleteHumanTask", task, output_json=json_values.checked(output, "the output"), comment=comment)
 
 
@@ -130,6 +130,6 @@ def decide(task: HumanTask, comment: str, *, approved: bool) -> Steps[None]:
     yield _task_call("DecideHumanTask", task, approved=approved, comment=comment)
 
 
-def _task_call(method: str, task: HumanTask, **fields: Any) -> Call:
+def _task_call(method: str, task: HumanTask, **fields: object) -> Call:
     # The key keeps an old object from naming another task, after a restore has used the numbers again.
     return call(method, namespace=task.namespace, run_id=task.run_id, token=task.token, key=task.key, **fields)

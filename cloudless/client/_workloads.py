@@ -14,7 +14,7 @@ from cloudless.errors import DeadlineExceeded, InvalidArgument, NotFound
 
 
 def change(
-    workloads: Collection[Workload], method: str, name: str, namespace: str | None, **fields: Any
+    workloads: Collection[Workload], method: str, name: str, namespace: str | None, **fields: object
 ) -> Steps[Workload]:
     response = yield call(method, namespace=workloads.namespace_of(namespace), name=name, **fields)
     return workloads.decode(response.workload)

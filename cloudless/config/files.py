@@ -17,7 +17,7 @@ class Entry:
     source: str  # file, line and setting, as the prefix of error messages
 
 
-def read_file(path: Path, known: dict[tuple[str, ...], Leaf]) -> dict[tuple[str, ...], Any]:
+def read_file(path: Path, known: dict[tuple[str, ...], Leaf]) -> dict[tuple[str, ...], object]:
     """The values of `read_entries`, without their positions. Raises as that does."""
     return {key: entry.value for key, entry in read_entries(path, known).items()}
 

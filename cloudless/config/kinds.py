@@ -40,7 +40,7 @@ class Kind:
     check: Callable[[Any], None]
 
 
-def _accept(value: Any) -> None:
+def _accept(value: object) -> None:
     """Accepts any value."""
 
 

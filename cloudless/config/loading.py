@@ -95,7 +95,7 @@ def from_environment(cls: type[C], environment: Mapping[str, str]) -> C:
     return build(cls, {leaf.attributes: parse(leaf, environment[leaf.variable], leaf.variable) for leaf in found})
 
 
-def overlaid(cls: type[C], path: Path, *, under: Mapping[str, Any]) -> C:
+def overlaid(cls: type[C], path: Path, *, under: Mapping[str, object]) -> C:
     """Loads a flat configuration object from the YAML file `path`, with missing values taken from `under` (by
     attribute). Raises InvalidArgument (BadSetting) that names the file and what is wrong with it."""
     known = {leaf.path: leaf for leaf in leaves(typing.cast(type, cls))}
@@ -105,7 +105,7 @@ def overlaid(cls: type[C], path: Path, *, under: Mapping[str, Any]) -> C:
     return build(cls, values)
 
 
-def build(cls: type[C], values: Mapping[tuple[str, ...], Any], prefix: tuple[str, ...] = ()) -> C:
+def build(cls: type[C], values: Mapping[tuple[str, ...], object], prefix: tuple[str, ...] = ()) -> C:
     """A configuration object from parsed values, keyed by attribute path."""
     hints = typing.get_type_hints(cls)
     arguments: dict[str, Any] = {}

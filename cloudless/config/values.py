@@ -22,7 +22,7 @@ def parse(leaf: Leaf, value: Any, source: str) -> Any:
     return parsed
 
 
-def _parsed(leaf: Leaf, value: Any) -> Any:
+def _parsed(leaf: Leaf, value: object) -> object:
     text = ",".join(map(str, value)) if isinstance(value, list) else str(value)
     for ending, (read, _) in QUANTITIES.items():
         if leaf.attributes[-1].endswith(ending):
@@ -58,7 +58,7 @@ def _pairs(text: str) -> dict[str, str]:
     return pairs
 
 
-def in_file(leaf: Leaf, value: Any) -> Any:
+def in_file(leaf: Leaf, value: Any) -> object:
     """A setting's value in the form that a settings file takes, made of JSON's types."""
     for ending, (_, write) in QUANTITIES.items():
         if leaf.attributes[-1].endswith(ending):

@@ -6,7 +6,7 @@ import difflib
 import typing
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from cloudless.config.fields import Leaf
 from cloudless.config.values import show
@@ -18,7 +18,7 @@ from cloudless.yamlfile.loader import BYTES_MAX, Mapping, Node, Scalar, Sequence
 _SWITCHES: Final = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 
-def read(path: Path, known: dict[tuple[str, ...], Leaf]) -> list[tuple[tuple[str, ...], Any, str]]:
+def read(path: Path, known: dict[tuple[str, ...], Leaf]) -> list[tuple[tuple[str, ...], object, str]]:
     """The path, value and source of each setting. Raises as `files.read_entries`."""
     try:
         with path.open("rb") as file:
@@ -32,7 +32,7 @@ def read(path: Path, known: dict[tuple[str, ...], Leaf]) -> list[tuple[tuple[str
 
 def _entries(
     section: Node, prefix: tuple[str, ...], path: Path, known: dict[tuple[str, ...], Leaf]
-) -> Iterator[tuple[tuple[str, ...], Any, str]]:
+) -> Iterator[tuple[tuple[str, ...], object, str]]:
     if _is_null(section):  # all its lines are commented out
         return
     if not isinstance(section, Mapping):
@@ -53,7 +53,7 @@ def _entries(
                 raise _bad(f"{source}: {error}") from None
 
 
-def _value(leaf: Leaf, node: Node) -> Any:
+def _value(leaf: Leaf, node: Node) -> object:
     shape = typing.get_origin(leaf.hint)
     # An empty data_dir would be the working directory.
     if _is_null(node) or (leaf.path == ("data_dir",) and isinstance(node, Scalar) and not node.text):

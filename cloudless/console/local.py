@@ -106,7 +106,7 @@ class LocalHost:
         with findings_to(on_finding):
             return await self.transport.call(call.service, method, request, **options)  # type: ignore[arg-type]
 
-    async def stream(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
+    async def stream(self, method: str, request: object) -> AsyncGenerator[Any, None]:
         stream = OpenStream(self.transport, rpcs()[method].service, method, request, timeout_ms=None)
         try:
             while (message := await stream.receive()) is not None:

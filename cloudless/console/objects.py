@@ -87,7 +87,7 @@ async def snapshot_link(exchange: Exchange) -> web.Response:
     )
 
 
-def _link(exchange: Exchange, place: dict[str, Any]) -> web.Response:
+def _link(exchange: Exchange, place: dict[str, object]) -> web.Response:
     text = json.dumps([exchange.credential, time.time() + LINK_S, place], ensure_ascii=False)
     ticket = sessions.seal(exchange.host.secret(), _LINK, sessions.cookie(exchange.request, sessions.SESSION), text)
     return answer({"url": f"/console/download?ticket={ticket}"})

@@ -33,7 +33,7 @@ _ERRORS: Final[Mapping[int, type[CloudlessError]]] = {403: PermissionDenied, 404
 
 
 class _StreamingAuth(S3SigV4Auth):  # type: ignore[misc]
-    def payload(self, request: Any) -> str:
+    def payload(self, request: object) -> str:
         return "UNSIGNED-PAYLOAD"  # TLS protects it
 
 

@@ -44,5 +44,5 @@ def camel(name: str) -> str:
     return head + "".join(part.capitalize() for part in rest)
 
 
-def manifest_key(field: dataclasses.Field[Any]) -> str:
+def manifest_key(field: dataclasses.Field[object]) -> str:
     return field.metadata.get(KEY) or camel(field.name)

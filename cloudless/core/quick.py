@@ -43,19 +43,19 @@ def quick_frozen(cls: type[T]) -> type[T]:
 
 if TYPE_CHECKING:
 
-    def replace(value: T, /, **changes: Any) -> T:
+    def replace(value: T, /, **changes: object) -> T:
         """A copy with some fields changed. Only for `quick_frozen` classes; for others, see `core.replacing`."""
 else:
     replace = msgspec.structs.replace
 
 
-def _comparisons(names: list[str]) -> dict[str, Any]:
+def _comparisons(names: list[str]) -> dict[str, object]:
     """`__eq__` and `__hash__` over only these fields."""
 
     def values(one: Any) -> tuple[Any, ...]:
         return tuple([getattr(one, name) for name in names])
 
-    def equal(self: Any, other: object) -> Any:
+    def equal(self: object, other: object) -> object:
         return values(self) == values(other) if type(other) is type(self) else NotImplemented
 
     return {"__eq__": equal, "__hash__": lambda self: hash(values(self))}

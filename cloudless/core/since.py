@@ -77,14 +77,14 @@ def declared_fields(cls: type) -> tuple[DeclaredField, ...]:
     return tuple(found)
 
 
-def type_parts(hint: Any) -> Iterator[Any]:
+def type_parts(hint: object) -> Iterator[Any]:
     """The type and all its component types, including annotations."""
     yield hint
     for argument in typing.get_args(hint):
         yield from type_parts(argument)
 
 
-def schema_used(value: Any, above: int = 0) -> int:
+def schema_used(value: object, above: int = 0) -> int:
     """The newest declared schema of the fields that `value` sets, at any depth; 0 if none is newer than `above`.
 
     It visits only the parts whose class can hold such a field, so the cost for most commands is one lookup.
@@ -99,24 +99,24 @@ class _Finders(dict[type, Callable[[Any], int]]):
         super().__init__({tuple: self._of_items})
         self._above = above
 
-    def __missing__(self, cls: type) -> Callable[[Any], int]:
+    def __missing__(self, cls: type) -> Callable[[object], int]:
         find = self._of_member if cls in _MEMBERS else self._of_fields(cls)
         self[cls] = remembered(find) if cls in _RECURRING else find
         return self[cls]
 
-    def _of_items(self, items: tuple[Any, ...]) -> int:
+    def _of_items(self, items: tuple[object, ...]) -> int:
         return max([self[type(item)](item) for item in items]) if items else 0
 
     def _of_member(self, member: Any) -> int:
         schema = member_schema(member)
         return schema if schema > self._above else 0
 
-    def _of_fields(self, cls: type) -> Callable[[Any], int]:
+    def _of_fields(self, cls: type) -> Callable[[object], int]:
         fields = declared_fields(cls) if dataclasses.is_dataclass(cls) else ()
         newer = [(field.name, field.since, field.default) for field in fields if field.since > self._above]
         nested = [field.name for field in fields if any(newest_declared(each) > self._above for each in field.classes)]
 
-        def find(value: Any) -> int:
+        def find(value: object) -> int:
             newest = 0
             for name, since, default in newer:
                 if since > newest and getattr(value, name) != default:
@@ -130,7 +130,7 @@ class _Finders(dict[type, Callable[[Any], int]]):
 
 
 @cache
-def finders(above: int) -> Mapping[type, Callable[[Any], int]]:
+def finders(above: int) -> Mapping[type, Callable[[object], int]]:
     """`schema_used` by the value's class, for callers on the write path."""
     return _Finders(above)
 

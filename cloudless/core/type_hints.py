@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 
-def field_hints(cls: type, *, include_extras: bool = False) -> dict[str, Any]:
+def field_hints(cls: type, *, include_extras: bool = False) -> dict[str, object]:
     """Like `typing.get_type_hints`, which compiles the text of every field on every call. That is slow for a command:
     a workload has hundreds of fields, and few distinct types. A type may use only the names of its module."""
     if any(dataclasses.is_dataclass(base) for base in cls.__bases__):  # its fields may come from several modules
@@ -20,15 +20,15 @@ def field_hints(cls: type, *, include_extras: bool = False) -> dict[str, Any]:
 
 
 @cache
-def _with_extras(annotation: Any, module: str) -> Any:
+def _with_extras(annotation: object, module: str) -> object:
     return _evaluate(annotation, module, include_extras=True)
 
 
 @cache
-def _without_extras(annotation: Any, module: str) -> Any:
+def _without_extras(annotation: object, module: str) -> object:
     return _evaluate(_with_extras(annotation, module), module, include_extras=False)
 
 
-def _evaluate(annotation: Any, module: str, *, include_extras: bool) -> Any:
+def _evaluate(annotation: object, module: str, *, include_extras: bool) -> object:
     holder = SimpleNamespace(__annotations__={"field": annotation})
     return typing.get_type_hints(holder, vars(sys.modules[module]), include_extras=include_extras)["field"]

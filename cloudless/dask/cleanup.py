@@ -101,7 +101,7 @@ def delete(remote: Remote) -> None:
             _record_of(remote.workflow).with_suffix(suffix).unlink()
 
 
-def delete_abandoned(send: Callable[[Call], Any], namespace: str) -> None:
+def delete_abandoned(send: Callable[[Call], object], namespace: str) -> None:
     """Deletes the namespace's clusters whose callers ran on this machine, and have ended. Raises CloudlessError."""
     for record in state.directory_of("dask").glob("*.open"):
         with contextlib.suppress(filelock.Timeout), _lock_of(record.stem):

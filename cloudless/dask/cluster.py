@@ -164,12 +164,12 @@ class Cluster(DaskCluster):
                 log.error("cluster %s ends: %s", self.name, error, exc_info=not isinstance(error, CloudlessError))
                 self._on_loop(self._close())
 
-    def _update_worker_status(self, op: str, msg: Any) -> None:
+    def _update_worker_status(self, op: str, msg: object) -> None:
         super()._update_worker_status(op, msg)
         self._pool.arrived |= self.observed & self._pool.names()
         self._pool.wake()
 
-    def _on_loop(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+    def _on_loop(self, work: Coroutine[object, object, T]) -> concurrent.futures.Future[T]:
         return asyncio.run_coroutine_threadsafe(work, self._event_loop)
 
     async def _connect(self, address: str, start: control_pb2.PortForwardStart) -> None:

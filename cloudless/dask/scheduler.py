@@ -32,7 +32,7 @@ class _DashboardLoader(web.Application):
         super().__init__()
         self._scheduler, self._has_loaded = scheduler, False
 
-    def find_handler(self, request: HTTPServerRequest, **options: Any) -> Any:
+    def find_handler(self, request: HTTPServerRequest, **options: object) -> Any:
         """Finds nothing. Dask then asks the applications that come after this one."""
         if not self._has_loaded:
             self._has_loaded, scheduler = True, self._scheduler
@@ -64,8 +64,8 @@ class Scheduler(distributed.Scheduler):
 
     async def scatter(
         self,
-        data: dict[Any, Any],
-        workers: Iterable[Any] | None,
+        data: dict[object, object],
+        workers: Iterable[object] | None,
         client: str,
         broadcast: bool = False,
         timeout: float = 2,
@@ -97,7 +97,7 @@ class Scheduler(distributed.Scheduler):
         await super().add_worker(comm, versions=versions | {"packages": own | differing}, **others)
 
 
-def _returning(key: Any, value: Any) -> DataNode | Task:
+def _returning(key: object, value: object) -> DataNode | Task:
     """Returns a task whose result is the value. It uses nothing of this module, which workers lack."""
     if not isinstance(value, Serialized):
         return DataNode(key, value)

@@ -90,7 +90,7 @@ def _values(config_map: ConfigMapSpec) -> dict[str, bytes]:
     return texts | {key: base64.b64decode(text) for key, text in config_map.binary_data.items()}
 
 
-def _in_files(read: Parsed, namespace: str, kind: str, name: str) -> Any:
+def _in_files(read: Parsed, namespace: str, kind: str, name: str) -> object:
     found: Any = next(
         (other for other in read.others if (other.kind.name, other.key) == (kind, (namespace, name))), None
     )

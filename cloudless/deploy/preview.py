@@ -58,7 +58,7 @@ class Listed:
     def linked(self, kind: str, namespace: str, link: Link) -> Iterable[Resource]:
         return self._index(kind, namespace).linked(kind, namespace, link)
 
-    def _record(self, key: Key) -> Any | None:
+    def _record(self, key: Key) -> object:
         fabric, scope = self._deployed, key[:2]
         self._gets[scope] += 1
         if (
@@ -85,7 +85,7 @@ class Listed:
         return list(self._deployed.call(rpc.ListExposures, request).records)
 
 
-def _if_known(read: Callable[[], Any]) -> Any | None:
+def _if_known(read: Callable[[], object]) -> Any | None:
     """An older coordinator may lack the kind, and a label may name an app that cannot exist."""
     try:
         return read()

@@ -25,7 +25,7 @@ def to_manifest(kind: Kind, item: Message) -> dict[str, Any]:
     return _encoded(cls("", 0, **values))
 
 
-def as_stored(fabric: Fabric, document: Document) -> dict[str, Any]:
+def as_stored(fabric: Fabric, document: Document) -> dict[str, object]:
     """The manifest that applying the document would store."""
     from cloudless.changes.change import Intent
     from cloudless.core.spec import Metadata
@@ -37,7 +37,7 @@ def as_stored(fabric: Fabric, document: Document) -> dict[str, Any]:
     return _encoded(replace(cast(Any, document), metadata=after.metadata, spec=after.spec))
 
 
-def _encoded(document: Document) -> dict[str, Any]:
+def _encoded(document: Document) -> dict[str, object]:
     """Without the annotation that the coordinator derives."""
     from cloudless.manifest import encode
 

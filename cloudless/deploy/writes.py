@@ -84,7 +84,7 @@ class Writes:
             if not self._dry_run and any(each.error for each in outcomes):
                 return
 
-    def _group(self, kind: str, puts: Sequence[tuple[Document, Any]]) -> list[Outcome]:
+    def _group(self, kind: str, puts: Sequence[tuple[Document, object]]) -> list[Outcome]:
         if kind == "Policy" and puts[1:] and not self._dry_run:  # half of a set may allow more than the whole
             tried = (self._put(each, dry_run=True) for each in puts)
             if refused := [each for each in tried if each.error]:
@@ -100,7 +100,7 @@ class Writes:
                 break
         return outcomes
 
-    def _ingresses(self, puts: Sequence[tuple[Document, Any]]) -> list[Outcome]:
+    def _ingresses(self, puts: Sequence[tuple[Document, object]]) -> list[Outcome]:
         """Writes them in batches, and returns the outcomes of the first ones. It stops at a batch that is refused, also
         by an older coordinator, because single puts then show which ingress is the cause."""
         outcomes: list[Outcome] = []

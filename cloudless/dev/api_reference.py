@@ -97,7 +97,7 @@ class Api:
                     self.comments[name] = text
 
 
-def openapi(api: Api) -> dict[str, Any]:
+def openapi(api: Api) -> dict[str, object]:
     """An OpenAPI 3.1 document of every route."""
     schemas: dict[str, Any] = {"Error": _ERROR}
     paths: dict[str, Any] = {}
@@ -179,7 +179,7 @@ def _parameter(api: Api, request: Descriptor, name: str, place: str) -> dict[str
     return parameter
 
 
-def _reference(api: Api, message: Descriptor, schemas: dict[str, Any]) -> dict[str, str]:
+def _reference(api: Api, message: Descriptor, schemas: dict[str, object]) -> dict[str, str]:
     if message.name not in schemas:
         schema: dict[str, Any] = {"type": "object"}
         schemas[message.name] = schema  # register first: messages may be recursive
@@ -190,7 +190,7 @@ def _reference(api: Api, message: Descriptor, schemas: dict[str, Any]) -> dict[s
     return {"$ref": f"#/components/schemas/{message.name}"}
 
 
-def _schema(api: Api, field: FieldDescriptor, schemas: dict[str, Any]) -> dict[str, Any]:
+def _schema(api: Api, field: FieldDescriptor, schemas: dict[str, object]) -> dict[str, object]:
     kind = field.message_type
     schema: dict[str, Any]
     if kind is not None and kind.GetOptions().map_entry:
@@ -204,7 +204,7 @@ def _schema(api: Api, field: FieldDescriptor, schemas: dict[str, Any]) -> dict[s
     return schema
 
 
-def _single(api: Api, field: FieldDescriptor, schemas: dict[str, Any]) -> Mapping[str, Any]:
+def _single(api: Api, field: FieldDescriptor, schemas: dict[str, object]) -> Mapping[str, object]:
     if is_inline(field):
         return {}  # any JSON value
     if field.message_type is not None:

@@ -36,7 +36,7 @@ def sample(values: Sequence[float], unit: str = "ms") -> Sample:
     return Sample(statistics.median(ordered), ordered[0], last, len(ordered), unit)
 
 
-def timed_ms(action: Callable[[], Any], *, runs: int, warm: int = 1) -> Sample:
+def timed_ms(action: Callable[[], object], *, runs: int, warm: int = 1) -> Sample:
     """Wall time of `action`, after `warm` runs that do not count."""
     for _ in range(warm):
         action()

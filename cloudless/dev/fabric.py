@@ -428,7 +428,7 @@ class LocalFabric:
             "runtime-subnet": f"{self.subnet_prefix}.{plan.index}.0/24",
         }
 
-    def scrape_targets(self) -> list[dict[str, Any]]:
+    def scrape_targets(self) -> list[dict[str, object]]:
         """The metrics addresses of all started processes, in Prometheus' `file_sd_config` format."""
         members = [("coordinator", name, self.coordinator_data(name)) for name in self.coordinators()]
         agents = sorted(name.removeprefix("agent-") for name in self.started() if name.startswith("agent-"))

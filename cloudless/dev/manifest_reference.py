@@ -49,7 +49,7 @@ def page() -> str:
     return "\n".join(lines)
 
 
-def _kind(document: type[Document], headings: dict[Any, str]) -> Iterator[str]:
+def _kind(document: type[Document], headings: dict[object, str]) -> Iterator[str]:
     name = document.kind.name
     yield from (f"## {name}", "", "| Field | Description |", "|---|---|")
     yield from (f"| `{key}` | {_escaped(text)} |" for key, text in document.field_docs.items())
@@ -61,7 +61,7 @@ def _kind(document: type[Document], headings: dict[Any, str]) -> Iterator[str]:
         yield from _tables(spec, name, "spec", headings)
 
 
-def _tables(cls: Any, kind: str, path: str, headings: dict[Any, str]) -> Iterator[str]:
+def _tables(cls: Any, kind: str, path: str, headings: dict[object, str]) -> Iterator[str]:
     """The table of a class, then those of the classes below it. A class has one table, where it first occurs."""
     fields = [field for field in schema.fields(cls) if field.key not in schema.SET_BY_FABRIC.get(cls, ())]
     below = []

@@ -53,7 +53,7 @@ def by_instance(title: str, query: str, unit: str = "short", **options: Any) -> 
     return Panel(title, {"{{instance}}": query}, unit, **options)
 
 
-def build(dashboard: Dashboard) -> dict[str, Any]:
+def build(dashboard: Dashboard) -> dict[str, object]:
     return {
         "uid": f"cloudless-{dashboard.name}",
         "title": f"Cloudless / {dashboard.title}",
@@ -81,7 +81,7 @@ _DASHBOARD_LINKS: Final = {
 }
 
 
-def _variable(label: str, metric: str) -> dict[str, Any]:
+def _variable(label: str, metric: str) -> dict[str, object]:
     query = f"label_values({metric}, {label})"
     return {
         "name": label,
@@ -98,7 +98,7 @@ def _variable(label: str, metric: str) -> dict[str, Any]:
     }
 
 
-def _panels(rows: Mapping[str, Sequence[Panel]]) -> Iterator[dict[str, Any]]:
+def _panels(rows: Mapping[str, Sequence[Panel]]) -> Iterator[dict[str, object]]:
     x = y = height = 0
     for heading, panels in rows.items():
         x, y = 0, y + height
@@ -116,7 +116,7 @@ def _at(x: int, y: int, width: int, height: int) -> dict[str, int]:
     return {"x": x, "y": y, "w": width, "h": height}
 
 
-def _panel(panel: Panel) -> dict[str, Any]:
+def _panel(panel: Panel) -> dict[str, object]:
     over_time = panel.kind == "timeseries"
     names = [chr(ord("A") + number) for number in range(len(panel.queries))]
     colours = zip((None, *panel.limits), _COLOURS, strict=False)
@@ -157,7 +157,7 @@ def _panel(panel: Panel) -> dict[str, Any]:
     }
 
 
-def _lines(panel: Panel) -> dict[str, Any]:
+def _lines(panel: Panel) -> dict[str, object]:
     return {
         "fillOpacity": 30 if panel.stacked else 8,
         "showPoints": "never",
@@ -166,7 +166,7 @@ def _lines(panel: Panel) -> dict[str, Any]:
     }
 
 
-def _one_table(names: Sequence[str], panel: Panel) -> list[dict[str, Any]]:
+def _one_table(names: Sequence[str], panel: Panel) -> list[dict[str, object]]:
     """One line for each set of labels, with a column for each query."""
     columns = {f"Value #{name}": column for name, column in zip(names, panel.queries, strict=True)}
     return [

@@ -38,7 +38,7 @@ def source() -> str:
     return f"{_HEAD}{imports}\n" + "".join(lines[name] for name in sorted(lines))
 
 
-def _declaration(method: Method, service: Any) -> tuple[str, list[Any]]:
+def _declaration(method: Method, service: Any) -> tuple[str, list[object]]:
     """The line that declares an RPC, and the messages that it names."""
     rpc = service.methods_by_name[method.name]
     kind, messages = "Unary", [rpc.input_type, rpc.output_type]

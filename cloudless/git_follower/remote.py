@@ -81,7 +81,7 @@ class Remote:
                 raise FailedPrecondition("the commit is too large to fetch") from None
             raise Unavailable(f"cannot fetch {self._source.url}: {self._explained(error)}") from None
 
-    def _client(self, address: Address, stack: ExitStack) -> Any:
+    def _client(self, address: Address, stack: ExitStack) -> object:
         if address.scheme == "git":
             return git.TCPGitClient(address.host, address.port, timeout=TIMEOUT_S)
         if address.scheme == "ssh":

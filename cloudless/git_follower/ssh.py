@@ -6,7 +6,7 @@ import io
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 import paramiko
 from dulwich.client import SSHVendor
@@ -23,7 +23,7 @@ class PinnedSsh(SSHVendor):
         self._private_key, self._check_host, self._timeout_s = private_key, check_host, timeout_s
 
     def run_command(  # type: ignore[override]
-        self, host: str, command: bytes, username: str | None = None, port: int | None = None, **options: Any
+        self, host: str, command: bytes, username: str | None = None, port: int | None = None, **options: object
     ) -> _Connection:
         key = self._key()
         transport = paramiko.Transport(socket.create_connection((host, port or 22), self._timeout_s))

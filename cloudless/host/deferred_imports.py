@@ -11,13 +11,13 @@ import sys
 import threading
 from collections.abc import Iterator
 from types import ModuleType
-from typing import Any, Final
+from typing import Final
 
 _replacing: Final = threading.Lock()
 
 
 class _Deferred(ModuleType):
-    def __getattr__(self, attribute: str) -> Any:
+    def __getattr__(self, attribute: str) -> object:
         _withdraw(self.__name__)
         return getattr(importlib.import_module(self.__name__), attribute)
 

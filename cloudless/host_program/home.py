@@ -55,7 +55,7 @@ class Home:
         except (OSError, ValueError, TypeError):
             return {}
 
-    def save_service_state(self, state: dict[str, Any]) -> None:
+    def save_service_state(self, state: dict[str, object]) -> None:
         _replace(self.directory / "service.json", state, durable=False)
 
 
@@ -64,7 +64,7 @@ def _read(path: Path) -> Any:
         return json.loads(file.read(_RECORD_BYTES_MAX))
 
 
-def _replace(path: Path, record: dict[str, Any], *, durable: bool) -> None:
+def _replace(path: Path, record: dict[str, object], *, durable: bool) -> None:
     unfinished = path.with_suffix(".new")
     with unfinished.open("w", encoding="utf-8") as file:
         json.dump(record, file)

@@ -41,7 +41,7 @@ END
 """
 
 
-def template(*, cores: int, memory_bytes: int) -> dict[str, Any]:
+def template(*, cores: int, memory_bytes: int) -> dict[str, object]:
     """Returns the instance's configuration for a Mac of this size. The owner's terms divide what the guest has."""
     return {
         "base": ["template:_images/debian-13"],  # `template:debian-13` would add the home directory

@@ -15,7 +15,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Any, Final, NoReturn
+from typing import Final, NoReturn
 
 import psutil
 import wakepy
@@ -217,7 +217,7 @@ def _kill(relay: subprocess.Popen[bytes]) -> None:
         relay.kill()
 
 
-def _exchange(relay: subprocess.Popen[bytes], report: dict[str, Any], *, sets_clock: bool) -> tuple[bool, float]:
+def _exchange(relay: subprocess.Popen[bytes], report: dict[str, object], *, sets_clock: bool) -> tuple[bool, float]:
     """Sends a report. Returns whether the agent wants the host awake, and the guest's CPU time in seconds."""
     assert relay.stdin and relay.stdout  # noqa: PT018
     watchdog = threading.Timer(_ANSWER_TIMEOUT_S, _kill, [relay])

@@ -109,7 +109,7 @@ class _Bearer(grpc.AuthMetadataPlugin):  # type: ignore[misc]
     def __init__(self, token: Callable[[], str]) -> None:
         self._token = token
 
-    def __call__(self, context: Any, callback: Any) -> None:
+    def __call__(self, context: object, callback: Any) -> None:
         try:
             metadata = ((AUTHORIZATION_METADATA, f"Bearer {self._token()}"),)
         except CloudlessError as error:

@@ -186,7 +186,7 @@ def _numeric_date(ms: int) -> int | float:
     return ms // 1000 if ms % 1000 == 0 else ms / 1000
 
 
-def _read(token: str) -> tuple[dict[str, Any], TokenClaims]:
+def _read(token: str) -> tuple[dict[str, object], TokenClaims]:
     try:
         token.encode("ascii")
         if len(token) > TOKEN_MAX_BYTES:
@@ -200,7 +200,7 @@ def _read(token: str) -> tuple[dict[str, Any], TokenClaims]:
         ) from error
 
 
-def _claims(payload: Mapping[str, Any]) -> TokenClaims:
+def _claims(payload: Mapping[str, object]) -> TokenClaims:
     """Raises ValueError, KeyError or TypeError when the shape is wrong."""
 
     def text(name: str) -> str:

@@ -71,7 +71,7 @@ def _follow(credentials: Credentials, address: str, timeout_s: float) -> Credent
 
 def _renew_user(
     credentials: Credentials, address: str, csr_der: bytes, timeout_s: float, *, refusal: grpc.RpcError
-) -> Any:
+) -> object:
     """For a key that the fabric has not recorded. This works only while the old certificate is accepted."""
     users: Callable[[grpc.Channel], Any] = control_pb2_grpc.UserServiceStub
     request = control_pb2.RenewUserCertificateRequest(csr_der=csr_der)

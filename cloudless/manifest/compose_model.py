@@ -50,5 +50,5 @@ class ComposeModel:
         return [name for name, each in own.items() if not each or each & self.profiles or "*" in self.profiles]
 
 
-def _words(value: Any) -> list[str]:
+def _words(value: object) -> list[str]:
     return [str(each) for each in value] if isinstance(value, list) else [value] if isinstance(value, str) else []

@@ -66,7 +66,7 @@ def _outcome(empty: EmptyValue, document: Document, filled: dict[Attributes, Wor
     return "" if isinstance(declared, str) else declared.if_empty
 
 
-def _default(spec: Any, attributes: Attributes, filled: dict[Attributes, WorkloadSpec]) -> Any:
+def _default(spec: object, attributes: Attributes, filled: dict[Attributes, WorkloadSpec]) -> object:
     """The default that `core.rules.defaults` gives a field of a workload or a step's job. `filled` is a cache."""
     for depth in range(len(attributes)):
         if isinstance(workload := _at(spec, above := attributes[:depth]), WorkloadSpec):
@@ -76,7 +76,7 @@ def _default(spec: Any, attributes: Attributes, filled: dict[Attributes, Workloa
     return None
 
 
-def _at(value: Any, attributes: Attributes) -> Any:
+def _at(value: Any, attributes: Attributes) -> object:
     for attribute in attributes:
         if isinstance(attribute, int):
             value = value[attribute] if value is not None and attribute < len(value) else None
@@ -85,5 +85,5 @@ def _at(value: Any, attributes: Attributes) -> Any:
     return value
 
 
-def _written(empty: EmptyValue, value: Any) -> str:
+def _written(empty: EmptyValue, value: object) -> str:
     return next((write for unit, write in _UNITS if str(empty.attributes[-1]).endswith(unit)), str)(value)

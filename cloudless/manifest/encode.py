@@ -39,7 +39,7 @@ def document(source: Document) -> dict[str, Any]:
     return _manifest(source.kind.name, source.metadata, **source.body())
 
 
-def _manifest(kind: str, metadata: Metadata, /, **body: Any) -> dict[str, Any]:
+def _manifest(kind: str, metadata: Metadata, /, **body: object) -> dict[str, object]:
     fields = {key: encode(value) if is_dataclass(value) else value for key, value in body.items()}
     return {"apiVersion": schema.API_VERSION, "kind": kind, "metadata": encode(metadata), **fields}
 
@@ -48,16 +48,16 @@ def manifest(metadata: Metadata, spec: WorkloadSpec) -> dict[str, Any]:
     return _manifest("Workload", metadata, spec=spec)
 
 
-def node_manifest(metadata: Metadata, spec: NodeSpec) -> dict[str, Any]:
+def node_manifest(metadata: Metadata, spec: NodeSpec) -> dict[str, object]:
     return _manifest("Node", metadata, spec=spec)
 
 
-def policy_manifest(metadata: Metadata, spec: PolicySpec) -> dict[str, Any]:
+def policy_manifest(metadata: Metadata, spec: PolicySpec) -> dict[str, object]:
     """Kept for compatibility; use `document`."""
     return _manifest("Policy", metadata, spec=spec)
 
 
-def service_manifest(metadata: Metadata, spec: ServiceSpec) -> dict[str, Any]:
+def service_manifest(metadata: Metadata, spec: ServiceSpec) -> dict[str, object]:
     """Kept for compatibility; use `document`."""
     return _manifest("Service", metadata, spec=spec)
 
@@ -82,11 +82,11 @@ def encode(value: Any) -> dict[str, Any]:
     return written
 
 
-def _kept(cls: type, field: Field, item: Any) -> bool:
+def _kept(cls: type, field: Field, item: object) -> bool:
     return (cls is WorkloadSpec and field.attribute in _ALWAYS) or (field.optional and item is not None)
 
 
-def _value(field: Field, item: Any) -> Any:
+def _value(field: Field, item: Any) -> object:
     kind = field.type
     if item is None:
         return None
@@ -116,7 +116,7 @@ class _Dumper(yaml.SafeDumper):
     def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:
         super().increase_indent(flow, False)
 
-    def ignore_aliases(self, data: Any) -> bool:
+    def ignore_aliases(self, data: object) -> bool:
         return True
 
 

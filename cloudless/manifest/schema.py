@@ -140,18 +140,18 @@ def fields(cls: Any) -> tuple[Field, ...]:
     return tuple(rows)
 
 
-def _unwrap(hint: Any) -> tuple[Any, bool]:
+def _unwrap(hint: object) -> tuple[object, bool]:
     if typing.get_origin(hint) in (Union, types.UnionType):
         return next(arg for arg in typing.get_args(hint) if arg is not type(None)), True
     return hint, False
 
 
-def _is_map(hint: Any) -> bool:
+def _is_map(hint: object) -> bool:
     origin = typing.get_origin(hint)
     return origin is not None and issubclass(origin, Mapping)
 
 
-def _type(hint: Any) -> Type:
+def _type(hint: object) -> Type:
     origin = typing.get_origin(hint)
     if origin is tuple:
         return Type("list", item=_type(typing.get_args(hint)[0]))

@@ -35,7 +35,7 @@ _DEPTH_MAX = 4
 SERVED: ContextVar[Any] = ContextVar("cloudless_served")
 
 
-def add_call(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+def add_call(_logger: object, _method: str, event: MutableMapping[str, object]) -> MutableMapping[str, object]:
     """Adds the request id and method of the current call, if there is one."""
     call = SERVED.get(None)
     if call is not None:
@@ -44,7 +44,7 @@ def add_call(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mut
     return event
 
 
-def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+def redact(_logger: object, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, object]:
     """Redacts values under secret-looking keys, tokens inside any text, private keys, and the secret values that this
     process holds (`redaction`), at any depth."""
     secrets = redaction.known(replica=event.get("replica") or None)
@@ -53,7 +53,7 @@ def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mutab
     return event
 
 
-def _cleaned(value: Any, secrets: list[redaction.SecretValues], depth: int = 0) -> Any:
+def _cleaned(value: object, secrets: list[redaction.SecretValues], depth: int = 0) -> object:
     if isinstance(value, str):
         if "PRIVATE KEY" in value:
             return _REDACTED
@@ -86,7 +86,7 @@ def _print_crash(kind: type[BaseException], error: BaseException, frames: Traceb
     sys.stderr.write(redaction.redact("".join(traceback.format_exception(kind, error, frames)), redaction.known()))
 
 
-def add_trace(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+def add_trace(_logger: object, _method: str, event: MutableMapping[str, object]) -> MutableMapping[str, object]:
     """Adds the trace and span ids of the current span, if it is sampled."""
     context = trace.get_current_span().get_span_context()
     if context.trace_flags.sampled:
@@ -95,7 +95,7 @@ def add_trace(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mu
     return event
 
 
-def spell_out(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+def spell_out(_logger: object, _method: str, event: MutableMapping[str, object]) -> MutableMapping[str, object]:
     """Escapes control characters (as `\\x1b`) in text for a terminal, which they could otherwise manipulate. Newlines
     are kept for tracebacks; the renderer escapes them in other values."""
     for key, value in event.items():
@@ -139,7 +139,7 @@ def configure(config: LogSettings, component: str, *, stream: TextIO | None = No
         logging.lastResort.setFormatter(_Redacting())
     sys.excepthook = _print_crash
 
-    def add_component(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+    def add_component(_logger: object, _method: str, event: MutableMapping[str, object]) -> MutableMapping[str, object]:
         event.setdefault("component", component)
         return event
 

@@ -113,7 +113,7 @@ def _of_app(problem: Problem, app: app_pb2.App, _: Facts) -> Iterator[Action]:
         yield _call("Approve", "ApproveAppCommit", request, "The commit is applied in spite of that.", loses=True)
 
 
-def _of_storage(problem: Problem, _: Any, __: Facts) -> Iterator[Action]:
+def _of_storage(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
     later = "Do not do this if a newer backup will be restored"
     if problem.reason == "CollectionSuspended":
         warning = f"Chunks that the restored backup does not know are deleted. {later}, or a node has yet to connect."
@@ -131,14 +131,14 @@ def _of_ingress(problem: Problem, _: ingress_pb2.Ingress | None, facts: Facts) -
         yield from map(_make_ingress_node, _candidates(facts))
 
 
-def _of_gateway(problem: Problem, _: Any, facts: Facts) -> Iterator[Action]:
+def _of_gateway(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
     if problem.reason == "GatewayWithoutIngress":
         yield _make_ingress_node(problem.name)
     for node in _candidates(facts) if problem.reason == "NoGateway" else ():
         yield _label(f"Make {node} a gateway", node, GATEWAY_LABEL, f"Node {node} opens a port for private devices.")
 
 
-def _of_coordinator(problem: Problem, _: Any, facts: Facts) -> Iterator[Action]:
+def _of_coordinator(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
     own = (each for each in facts.coordinators if each.coordinator_id == problem.name)
     if problem.reason == "NotVoting":
         warning = f"Coordinator {problem.name} leaves the cluster, and cannot return with its data."
@@ -147,7 +147,7 @@ def _of_coordinator(problem: Problem, _: Any, facts: Facts) -> Iterator[Action]:
         yield _call("Migrate the key", "MigrateMasterKey", {}, "The secrets are encrypted with the new master key.")
 
 
-def _of_upgrade(problem: Problem, _: Any, facts: Facts) -> Iterator[Action]:
+def _of_upgrade(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
     if facts.upgrade is None:
         return
     release = facts.upgrade.status.upgrade.release
@@ -161,18 +161,18 @@ def _of_workflow(problem: Problem, pipeline: trigger_pb2.Pipeline, _: Facts) -> 
         yield _call("Rerun", "RerunWorkflowRun", request, "The steps that failed or did not finish run again.")
 
 
-def _of_backup(problem: Problem, _: Any, __: Facts) -> Iterator[Action]:
+def _of_backup(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
     if problem.reason == "VolumesUnprotected" and problem.next_step.startswith(TURN_ON):
         warning = "Volumes in all namespaces get a standby and snapshots, which take disk space on other nodes."
         yield _call("Turn on protection", "PutDefaultProtection", {"copies": True}, warning)
 
 
-def _of_bucket(problem: Problem, _: Any, __: Facts) -> Iterator[Action]:
+def _of_bucket(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
     if problem.reason in ("SnapshotFailed", "SnapshotOverdue"):
         yield _call("Take a snapshot", "RequestBucketSnapshot", _named(problem))
 
 
-def _of_channel(problem: Problem, _: Any, __: Facts) -> Iterator[Action]:
+def _of_channel(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
     yield _call("Send a test", "TestNotificationChannel", {"name": problem.name})
 
 

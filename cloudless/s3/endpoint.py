@@ -70,7 +70,7 @@ def check_endpoint(endpoint: str) -> None:
 
 
 @functools.cache
-def _loader() -> Any:
+def _loader() -> object:
     """It keeps the API's model, which takes about 20 MiB and would otherwise be read for each client."""
     from botocore.loaders import create_loader
 
@@ -183,7 +183,7 @@ class S3Directory:
             if self._client.delete_object(**self._key(name)).get("DeleteMarker"):
                 self.keeps_versions = True
 
-    def lifecycle_rules(self) -> list[dict[str, Any]]:
+    def lifecycle_rules(self) -> list[dict[str, object]]:
         """Of the bucket. Needs GetBucketLifecycleConfiguration."""
         try:
             with self._translated("read the lifecycle rules of"):
@@ -228,7 +228,7 @@ class S3Directory:
                 raise FailedPrecondition(f"{self.url} has more than {_LISTED_MAX} objects", reason="TooManyObjects")
             yield page
 
-    def _send(self, request: Any, **_: Any) -> Any:
+    def _send(self, request: Any, **_: object) -> object:
         """Replaces botocore's sender, which would read a response of any size and pass it to ElementTree."""
         from botocore import awsrequest, exceptions, parsers
         from urllib3.exceptions import HTTPError

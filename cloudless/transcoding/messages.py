@@ -83,11 +83,11 @@ def _check_bytes(message: Message, tree: Mapping[str, Any]) -> None:
             raise InvalidArgument(f"the body is invalid: {name} must be {what}", reason="BadValue")
 
 
-def _is_base64(value: Any) -> bool:
+def _is_base64(value: object) -> bool:
     return isinstance(value, str) and _BASE64.fullmatch("".join(value.split())) is not None
 
 
-def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _unique_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
     tree = dict(pairs)
     if len(tree) != len(pairs):
         times = Counter(name for name, _ in pairs)
@@ -132,7 +132,7 @@ def found(message: Message, name: str) -> list[FieldDescriptor]:
     )
 
 
-def _value(field: FieldDescriptor, name: str, text: str) -> Any:
+def _value(field: FieldDescriptor, name: str, text: str) -> object:
     if field.message_type is not None:
         raise InvalidArgument(f"{name} is an object: send it in the body", reason="BadValue")
     if field.enum_type is not None:

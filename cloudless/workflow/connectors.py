@@ -35,7 +35,7 @@ def evaluate(text: str, variables: Mapping[str, Any], now_ms: int) -> Any:
     return interpreter.evaluate(text, Detached(now_ms, variables), Meter()) if text else None
 
 
-def result_variables(result: Mapping[str, Any], *, variable: str, expression: str, now_ms: int) -> dict[str, Any]:
+def result_variables(result: Mapping[str, object], *, variable: str, expression: str, now_ms: int) -> dict[str, object]:
     """What a connector passes to its process. Raises ExpressionError."""
     mapped = evaluate(expression, {**result, "response": result}, now_ms)
     if mapped is not None and not isinstance(mapped, dict):

@@ -230,11 +230,11 @@ class _Composer:
         """Whether the current node may be a secret value, which error messages must not quote."""
         return any(each.key in _SECRET_KEYS for each in self._stack)
 
-    def _document_start(self, _event: Any, _line: int, _column: int) -> None:
+    def _document_start(self, _event: object, _line: int, _column: int) -> None:
         self._root = None
         self._anchors.clear()
 
-    def _document_end(self, _event: Any, _line: int, _column: int) -> None:
+    def _document_end(self, _event: object, _line: int, _column: int) -> None:
         if self._root is not None and not (isinstance(self._root, Scalar) and self._root.kind == "null"):
             self.documents.append(self._root)
 
@@ -288,7 +288,7 @@ class _Composer:
         kind = Mapping if isinstance(event, yaml.MappingStartEvent) else Sequence
         self._stack.append(_Open(kind(line, column, tag=event.tag or ""), event.anchor, self._bytes))
 
-    def _end(self, _event: Any, _line: int, _column: int) -> None:
+    def _end(self, _event: object, _line: int, _column: int) -> None:
         closed = self._stack.pop()
         node = closed.node
         if isinstance(node, Mapping):

@@ -436,7 +436,7 @@ async def _add(addresses: Iterable[str], credentials: Credentials, member_addres
     return await first_answer(addresses, credentials, lambda stub, options: stub.AddLearner(request, **options))
 
 
-async def _check_health(stub: health_pb2_grpc.HealthStub, options: dict[str, Any]) -> health_pb2.HealthCheckResponse:
+async def _check_health(stub: health_pb2_grpc.HealthStub, options: dict[str, object]) -> health_pb2.HealthCheckResponse:
     return await stub.Check(health_pb2.HealthCheckRequest(), **options)
 
 

@@ -34,7 +34,7 @@ class _Lookup(Generic[K, V]):
     @overload
     def get(self, key: K, default: D, /) -> V | D: ...
 
-    def get(self, key: K, default: Any = None, /) -> Any:
+    def get(self, key: K, default: object = None, /) -> object:
         return self._trie.get(key, default)
 
 
@@ -89,7 +89,7 @@ class Map(_Lookup[K, V], Mapping[K, V]):
     def __hash__(self) -> int:
         return hash(frozenset(self.items()))
 
-    def __reduce__(self) -> tuple[Any, ...]:
+    def __reduce__(self) -> tuple[object, ...]:
         return Map, (dict(self.items()),)
 
     def __repr__(self) -> str:

@@ -77,7 +77,7 @@ class Touched:
 
     __slots__ = ("before", "key", "length")
 
-    def __init__(self, key: Any, before: Touched | None) -> None:
+    def __init__(self, key: object, before: Touched | None) -> None:
         self.key = key
         self.before = before
         self.length: int = 1 if before is None else before.length + 1  # including dropped links

@@ -77,7 +77,7 @@ class StateHost(Protocol):
     @property
     def applied_term(self) -> int: ...
 
-    def apply(self, entry: LogEntry) -> Any:
+    def apply(self, entry: LogEntry) -> object:
         """Applies the entry after `applied_index`, and returns its outcome (None for an internal entry). Never raises
         for bad data. A CloudlessError means that this member must stop, and any other exception is a bug; the engine
         must fail on both."""

@@ -215,7 +215,7 @@ def _tables_lost() -> Corrupt:
 class _Reader:
     """A minimal `StateHost` with only a state and tables."""
 
-    def __init__(self, machine: Machine[Any], tables: Tables | None) -> None:
+    def __init__(self, machine: Machine[object], tables: Tables | None) -> None:
         self._tables = tables
         self._machine = machine
         self.state = machine.empty()

@@ -41,7 +41,7 @@ class StoredState:
     def everywhere(self, kind: str) -> Iterator[Resource]:
         return filter(None, (_resource(kind, each) for each in self._records(kind).values()))
 
-    def _records(self, kind: str) -> Mapping[tuple[str, str], Any]:
+    def _records(self, kind: str) -> Mapping[tuple[str, str], object]:
         return self._state.workloads if kind == "Workload" else self._state.table(_RECORDS[kind.lower()])
 
 

@@ -96,7 +96,7 @@ def _chunks(state: State, *, index: int, term: int, between: Between) -> Iterato
             between()
 
 
-def _next_records(records: Iterator[Any], size_bytes: Callable[[Any], int] | None) -> tuple[Any, ...]:
+def _next_records(records: Iterator[object], size_bytes: Callable[[object], int] | None) -> tuple[object, ...]:
     if size_bytes is None:
         return tuple(islice(records, _WRITE_OBJECTS))
     some, total_bytes = [], 0
@@ -107,7 +107,7 @@ def _next_records(records: Iterator[Any], size_bytes: Callable[[Any], int] | Non
     return tuple(some)
 
 
-def _records(state: State) -> dict[str, Iterator[Any]]:
+def _records(state: State) -> dict[str, Iterator[object]]:
     return {
         "nodes": _by_key(state.nodes),
         "workloads": _by_key(state.workloads),
@@ -122,12 +122,12 @@ def _records(state: State) -> dict[str, Iterator[Any]]:
     }
 
 
-def _by_key(objects: Map[Any, Any]) -> Iterator[Any]:
+def _by_key(objects: Map[Any, Any]) -> Iterator[object]:
     for key in chunks.in_order(objects):
         yield objects[key]
 
 
-def _encoded(**fields: Any) -> bytes:
+def _encoded(**fields: object) -> bytes:
     return convert.encode(_Part(**fields), log_pb2.StateSnapshot)
 
 

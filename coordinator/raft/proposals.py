@@ -290,7 +290,7 @@ class Proposals:
         for index in [index for index, proposal in self._awaited.items() if proposal.until_s <= now_s]:
             self.refuse(self._awaited.pop(index), outcome_unknown("this coordinator is behind"))
 
-    def _commit(self, proposal: Proposal, index: int, term: int, outcome: Any) -> None:
+    def _commit(self, proposal: Proposal, index: int, term: int, outcome: object) -> None:
         self._held_entries -= 1
         self._held_bytes -= len(proposal.data)
         future = proposal.future

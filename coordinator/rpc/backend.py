@@ -49,7 +49,7 @@ S = TypeVar("S")
 _ATTEMPTS: Final = 5
 
 
-async def _no_peers() -> Sequence[Any]:
+async def _no_peers() -> Sequence[object]:
     return ()
 
 

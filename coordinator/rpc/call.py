@@ -111,7 +111,7 @@ class Call(msgspec.Struct, weakref=True):  # takes half as long to construct as 
 class Unread:
     """A request that has not been read yet. Reading has a cost, so an unauthorized caller is refused first."""
 
-    def __init__(self, read: Callable[[], Awaitable[Any]]) -> None:
+    def __init__(self, read: Callable[[], Awaitable[object]]) -> None:
         self._read = read
         self.message: Any = None  # None until it was read
 

@@ -6,8 +6,6 @@ Trailers: `cloudless-error` (the error code), `cloudless-reason` (the specific c
 
 from __future__ import annotations
 
-from typing import Any
-
 import grpc
 import grpc.aio
 import structlog
@@ -82,7 +80,7 @@ def _hidden(call: Call) -> Internal:
     )
 
 
-def _status_name(number: Any) -> str:
+def _status_name(number: object) -> str:
     for status in grpc.StatusCode:
         if status.value[0] == number:
             return str(status.name)

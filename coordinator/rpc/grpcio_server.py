@@ -29,7 +29,7 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
     """
 
     def __init__(
-        self, handlers: Handlers, options: Sequence[Option], *, adapt: Callable[[Any], Any] | None = None
+        self, handlers: Handlers, options: Sequence[Option], *, adapt: Callable[[object], object] | None = None
     ) -> None:
         self._adapt = adapt
         self._handlers = handlers
@@ -67,7 +67,7 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
             return None
         function = handler.unary_unary or handler.unary_stream or handler.stream_unary or handler.stream_stream
 
-        async def serve(request: Any, context: Any) -> Any:
+        async def serve(request: Any, context: Any) -> object:
             if self._stopping:
                 return _refuse(context, grpc.StatusCode.UNAVAILABLE, _STOPPING)
             task = asyncio.current_task()
@@ -91,7 +91,7 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
         return make(serve, handler.request_deserializer, handler.response_serializer)
 
 
-async def _request(context: Any) -> Any:
+async def _request(context: Any) -> object:
     """The only request of a call, or None if the call was refused."""
     limit_s = request_timeout.limit_s(context)
     try:

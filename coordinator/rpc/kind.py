@@ -116,11 +116,11 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         response: Message = await self.put_response(metadata, spec, result, state)
         return response
 
-    async def get(self, request: access.Named, context: Any) -> Message:
+    async def get(self, request: access.Named, context: object) -> Message:
         state = self._backend.state
         return await self._response("Get", state, self.find(state, request))
 
-    async def list_page(self, request: ListRequest, context: Any) -> Message:
+    async def list_page(self, request: ListRequest, context: object) -> Message:
         snapshot, query = self._backend.store.snapshot, self._query(request)
         page = await self.compute(
             current().caller.share,
@@ -130,7 +130,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
             **{self.kind.plural: page.items}, next_page_token=page.next_page_token, revision=page.revision
         )
 
-    async def watch(self, request: WatchRequest, context: Any) -> AsyncIterator[Message]:
+    async def watch(self, request: WatchRequest, context: object) -> AsyncIterator[Message]:
         query = self._query(request)
         events = watching.watch(self._backend.store, self._collection, query, from_revision=request.from_revision)
         async for event in events:

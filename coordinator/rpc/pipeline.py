@@ -61,7 +61,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
         """As on a gRPC server. The first added handler that knows a method serves it."""
         self._services.extend(generic_rpc_handlers)
 
-    def add_registered_method_handlers(self, service_name: str, method_handlers: Any) -> None:
+    def add_registered_method_handlers(self, service_name: str, method_handlers: object) -> None:
         """Does nothing. Generated code calls it with the same handlers as `add_generic_rpc_handlers`."""
 
     def service(self, handler_call_details: Any) -> Any:
@@ -77,7 +77,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
             wrapped = self._wrapped[method] = self._wrap(method, handler)
         return wrapped
 
-    def _wrap(self, name: str, handler: Any) -> Any:
+    def _wrap(self, name: str, handler: Any) -> object:
         request_streaming, response_streaming = handler.request_streaming, handler.response_streaming
         early = self._early and not request_streaming and not response_streaming
         method = Signature(name, request_streaming, response_streaming)
@@ -93,7 +93,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
                 request = None
             return run(call, GrpcMessageStream(context) if request_streaming else request)
 
-        async def serve(request: Any, context: Any) -> Any:
+        async def serve(request: object, context: object) -> object:
             return await begin(request, context)
 
         if early:
@@ -109,7 +109,7 @@ def _innermost(handler: Any) -> Proceed:
     if not inspect.isasyncgenfunction(function):
         return lambda call, request: function(request, call.context)
 
-    async def write_all(call: Call, request: Any) -> None:
+    async def write_all(call: Call, request: object) -> None:
         # Writing here, not in gRPC's own loop, lets a cancelled call close the generator at once.
         async with aclosing(function(request, call.context)) as responses:
             async for response in responses:

@@ -59,7 +59,7 @@ class PullsAhead:
             self.release(key)
         await cancel_all(self._tasks)
 
-    def _start(self, key: Hashable, fetch: Fetch[Any]) -> _Pull:
+    def _start(self, key: Hashable, fetch: Fetch[object]) -> _Pull:
         def tell(progress: str) -> None:
             pull.progress = progress
 

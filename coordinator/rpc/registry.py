@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from typing import Any, Final
+from typing import Final
 
 from grpc_health.v1 import health_pb2
 from grpc_health.v1.health import aio as health
@@ -56,7 +56,7 @@ _BUILT_IN: Final = (
 class _Reflection:
     """Creates the library's servicer for each call, so that its module is loaded only if a client uses it."""
 
-    async def ServerReflectionInfo(self, requests: Any, context: Any) -> AsyncIterator[Any]:  # noqa: N802
+    async def ServerReflectionInfo(self, requests: object, context: object) -> AsyncIterator[object]:  # noqa: N802
         servicer = reflection.aio.ReflectionServicer({each.service.full_name for each in SERVICERS})
         async for response in servicer.ServerReflectionInfo(requests, context):
             yield response

@@ -243,7 +243,7 @@ class _NeedsCertificate(grpc.GenericRpcHandler):  # type: ignore[misc]
     def service(self, handler_call_details: Any) -> Any:
         return self._handler
 
-    async def _refuse(self, stream: Any, context: Any) -> None:
+    async def _refuse(self, stream: Any, context: object) -> None:
         # Clients that are still sending when the answer comes may lose it.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_FIRST_MESSAGE_S):

@@ -45,7 +45,7 @@ class _StagedStore:
         self.commands: list[Command] = []
         self.written: dict[Key, Resource | None] = {}
 
-    def __getattr__(self, name: str) -> Any:
+    def __getattr__(self, name: str) -> object:
         return getattr(self._store, name)
 
     async def propose(self, command: Command, *, actor: str, **options: Any) -> ApplyResult:

@@ -85,7 +85,7 @@ class ProxiedServer:
 class _Context:
     """grpcio's context, with the client's identity in place of the proxy's."""
 
-    def __init__(self, context: Any, client: _Client) -> None:
+    def __init__(self, context: object, client: _Client) -> None:
         self._context = context
         self._client = client
 
@@ -95,7 +95,7 @@ class _Context:
     def auth_context(self) -> Mapping[str, list[bytes]]:
         return self._client.identity
 
-    def __getattr__(self, name: str) -> Any:
+    def __getattr__(self, name: str) -> object:
         return getattr(self._context, name)
 
 

@@ -51,7 +51,7 @@ def migrate(connection: sqlite3.Connection, table: DiskTable) -> None:
         connection.execute(f'CREATE INDEX IF NOT EXISTS "{index}" ON "{table.name}" ({quoted(names)})')
 
 
-def bounds(table: DiskTable, *comparisons: tuple[str, RowKey]) -> tuple[str, list[Any]]:
+def bounds(table: DiskTable, *comparisons: tuple[str, RowKey]) -> tuple[str, list[object]]:
     """A condition that compares the key with each bound, and its parameters. Empty bounds are left out."""
     given = [(operator, bound) for operator, bound in comparisons if bound]
     terms = [f"({quoted(table.key[: len(bound)])}) {operator} ({_marks(len(bound))})" for operator, bound in given]
@@ -142,14 +142,14 @@ def _delete(connection: sqlite3.Connection, table: DiskTable, *comparisons: tupl
     _execute(connection, table, f'DELETE FROM "{table.name}" WHERE {condition}', parameters)  # noqa: S608
 
 
-def _execute(connection: sqlite3.Connection, table: DiskTable, statement: str, parameters: Sequence[Any]) -> None:
+def _execute(connection: sqlite3.Connection, table: DiskTable, statement: str, parameters: Sequence[object]) -> None:
     try:
         connection.execute(statement, parameters)
     except (OverflowError, UnicodeEncodeError, sqlite3.DataError) as error:
         raise BadRow(f"table {table.name}: a value cannot be stored: {type(error).__name__}") from error
 
 
-def _check(table: DiskTable, names: Sequence[str], values: Sequence[Any]) -> None:
+def _check(table: DiskTable, names: Sequence[str], values: Sequence[object]) -> None:
     """SQLite would convert a value of another type, and a derived row would then depend on the batch's size."""
     types = [table.columns[name] for name in names]
     if len(values) != len(types) or not all(map(isinstance, values, types)):

@@ -114,14 +114,14 @@ class Tables:
         if not self._writing.locked():  # otherwise the lock's holder schedules the next write
             self._spawn(self._exclusively(self._write))
 
-    def _spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def _spawn(self, work: Coroutine[object, object, T]) -> asyncio.Task[T]:
         """Threads cannot be cancelled, so their work runs in a task that is never cancelled."""
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
         return task
 
-    def _ended(self, task: asyncio.Task[Any]) -> None:
+    def _ended(self, task: asyncio.Task[object]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
             task.exception()  # already reported to the task's waiter, and by `_write`

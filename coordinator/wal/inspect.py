@@ -258,7 +258,7 @@ def fabric_inspector(directory: Path, *, trust_domain: str) -> Inspector[State]:
     return Inspector(directory, machine)
 
 
-def _describe(entry: LogEntry) -> dict[str, Any]:
+def _describe(entry: LogEntry) -> dict[str, object]:
     line: dict[str, Any] = {"index": entry.index, "term": entry.term, "bytes": len(entry.data)}
     if is_internal(entry.data):
         return line | {"internal": entry.data[1:].decode("utf-8", "replace")}

@@ -78,7 +78,7 @@ class TableMachine(Protocol):
 
     def disk_tables(self) -> Sequence[DiskTable]: ...
 
-    def rows_index(self, state: Any) -> int:
+    def rows_index(self, state: object) -> int:
         """The index of the last entry that had `rows`; 0 if there is none."""
         ...
 
@@ -99,7 +99,7 @@ class FabricMachine:
         *,
         member: str = "",
         schema: int = schemas.SCHEMA,
-        audited: Callable[[Any, str, str], AuditRecord | None] = lambda command, request_id, actor: None,
+        audited: Callable[[object, str, str], AuditRecord | None] = lambda command, request_id, actor: None,
     ) -> None:
         self._audited = audited
         self._trust_domain = trust_domain

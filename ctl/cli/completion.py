@@ -8,7 +8,7 @@ path. Users keep copies of the scripts, so this protocol is stable. Typer's own 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.ctl.app import COMPLETION_VARIABLE, App
 from cloudless.ctl.cli.tree import PROGRAM, root
@@ -21,7 +21,7 @@ class _Shell(ShellComplete):
         self.words = split_arg_string(app.environment.get("COMP_WORDS", ""))
         self.current = app.environment.get("COMP_CWORD", "")
 
-    def source_vars(self) -> dict[str, Any]:
+    def source_vars(self) -> dict[str, object]:
         return {"function": self.func_name, "variable": self.complete_var, "program": self.prog_name}
 
     def get_completion_args(self) -> tuple[list[str], str]:

@@ -34,7 +34,7 @@ def follow(app: App, name: str, *, read: Callable[[], Any], doing: Callable[[Any
     return record
 
 
-def read_again(app: App, name: str, read: Callable[[], Any], *, end_ms: int) -> Any:
+def read_again(app: App, name: str, read: Callable[[], object], *, end_ms: int) -> Any:
     """Outlasts a restart of the coordinators, as the awaited work does. Raises Unavailable at `end_ms`."""
     is_noted = False
     while True:

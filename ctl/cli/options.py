@@ -15,7 +15,7 @@ from cloudless.ctl.output import formats
 COMPLETION_TIMEOUT_MS = 1_000
 
 
-def output(*choices: str) -> Any:
+def output(*choices: str) -> object:
     """The `-o` option of a command with these formats. It rejects others before the command runs."""
 
     def check(text: str) -> str:

@@ -250,7 +250,7 @@ class Command(TyperCommand):
         _refuse_empty(self, ctx, words, self.may_be_empty)
         return left
 
-    def invoke(self, ctx: Context) -> Any:
+    def invoke(self, ctx: Context) -> object:
         app = _take_global_flags(ctx)
         app.command = ctx.command_path
         app.settings.check()
@@ -285,7 +285,7 @@ class Group(TyperGroup):
         _refuse_empty(self, ctx, args)
         return left
 
-    def invoke(self, ctx: Context) -> Any:
+    def invoke(self, ctx: Context) -> object:
         _take_global_flags(ctx)
         return super().invoke(ctx)
 
@@ -390,7 +390,7 @@ def command(
 def _callback(function: Callable[..., int | None]) -> Callable[..., int | None]:
     """Adapts a command function to Typer, which passes a Context in place of the App, and lists in place of tuples."""
 
-    def callback(ctx: typer.Context, **values: Any) -> int | None:
+    def callback(ctx: typer.Context, **values: object) -> int | None:
         arguments = {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}
         return function(ctx.ensure_object(App), **arguments)
 

@@ -28,7 +28,7 @@ def destination(app: App, file: str, *, name: str, replace: bool) -> Deliver:
     if file and not (path.parent.is_dir() and os.access(path.parent, os.W_OK)):
         raise InvalidArgument(f"cannot write to {path.parent}, and nothing was changed", remedy="choose another file")
 
-    def deliver(format: str, added: dict[str, Any], text: str) -> None:
+    def deliver(format: str, added: dict[str, object], text: str) -> None:
         try:
             if file:
                 from cloudless.host.files import write_private
@@ -60,7 +60,7 @@ def explained(error: AlreadyExists, *, name: str, owner: str) -> AlreadyExists:
     )
 
 
-def _print(app: App, format: str, added: dict[str, Any], text: str) -> None:
+def _print(app: App, format: str, added: dict[str, object], text: str) -> None:
     # A shell creates the file for everyone to read. Some file systems have no modes.
     if os.name == "posix" and _output_file() is not None:
         with contextlib.suppress(OSError):

@@ -258,7 +258,7 @@ def _note_idle(app: App, outcomes: Sequence[Outcome]) -> None:
             app.note(f"note: workload/{key[1]} {state}; to start it, run `cloudlessctl compose start`")
 
 
-def _published(app: App, applied: Sequence[Outcome]) -> tuple[list[Any], list[str]]:
+def _published(app: App, applied: Sequence[Outcome]) -> tuple[list[object], list[str]]:
     """Where the services' node ports are reachable, and summary lines. Refreshes the services' records."""
     services = [each for each in applied if each.kind == "Service"]
     if not services:
@@ -290,7 +290,7 @@ def _full_name(outcome: Outcome) -> str:
     return f"{outcome.kind.lower()}/{outcome.name}"
 
 
-def _data(ports: Sequence[Any], findings: Sequence[Finding], outcome: Outcome) -> dict[str, Any]:
+def _data(ports: Sequence[Any], findings: Sequence[Finding], outcome: Outcome) -> dict[str, object]:
     key, error = (outcome.kind, outcome.namespace, outcome.name), outcome.error
     message = control_pb2.ApplyOutcome(
         namespace=key[1], name=key[2], changed=outcome.changed, revision=outcome.revision
@@ -309,7 +309,7 @@ def _data(ports: Sequence[Any], findings: Sequence[Finding], outcome: Outcome) -
 
 
 def _report(
-    app: App, outcomes: Sequence[Outcome], format: str, suffix: str, data: Callable[[Outcome], dict[str, Any]]
+    app: App, outcomes: Sequence[Outcome], format: str, suffix: str, data: Callable[[Outcome], dict[str, object]]
 ) -> int:
     """Prints each outcome. Returns the exit status of the first failure, or 0."""
     if format in ("json", "yaml"):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -60,7 +60,7 @@ def _ttl_ms(text: str) -> int:
     return duration_ms(text, "--ttl") if text else 0
 
 
-def _plain(api_token: auth_pb2.ApiToken) -> dict[str, Any]:
+def _plain(api_token: auth_pb2.ApiToken) -> dict[str, object]:
     return {key: value for key, value in formats.plain(api_token).items() if key != "secretSha256"}
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -158,7 +158,7 @@ def recover(
     app.print("start it now: sudo systemctl start cloudless-coordinator")
 
 
-def _data(path: Path, info: file.BackupInfo) -> dict[str, Any]:
+def _data(path: Path, info: file.BackupInfo) -> dict[str, object]:
     return {
         "path": str(path),
         "bytes": path.stat().st_size,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cloudless.api import rpc
 from cloudless.changes.finding import Reason
@@ -82,13 +82,13 @@ def diff(
     return differs
 
 
-def _lines(before: dict[str, Any], after: dict[str, Any], document: Document) -> Iterator[str]:
+def _lines(before: dict[str, object], after: dict[str, object], document: Document) -> Iterator[str]:
     name = f"{document.kind.singular}/{document.metadata.name}"
     old, new = (formats.to_yaml(each).splitlines() if each else [] for each in (before, after))
     return difflib.unified_diff(old, new, f"{name} now", f"{name} in {document.file}", lineterm="")
 
 
-def _versions(app: App, resource: Resource, document: Document) -> tuple[dict[str, Any], dict[str, Any]]:
+def _versions(app: App, resource: Resource, document: Document) -> tuple[dict[str, object], dict[str, object]]:
     """The stored manifest, empty if there is none, and the one that `apply` would store."""
     assert resource.stub is not None
     assert resource.to_manifest is not None

@@ -141,7 +141,7 @@ def _prefix(document: type[Document]) -> str:
     return "" if document is Manifest else f"{document.kind.singular}."
 
 
-def _roots(document: type[Document]) -> dict[str, Any]:
+def _roots(document: type[Document]) -> dict[str, object]:
     """The dataclass of `metadata` and of `spec`. Empty for a kind without a spec."""
     types = field_types(document)
     return {name: types[name] for name in document.field_docs} if "spec" in types else {}
@@ -174,7 +174,7 @@ def _line(cls: Any, field: Field, path: str, indent: str, shown: str = "") -> st
     return f"{text}\n{indent}    {DOCS[cls][field.attribute]}"
 
 
-def inner_class(kind: Type) -> Any:
+def inner_class(kind: Type) -> object:
     if kind.kind == "object":
         return kind.cls
     if kind.kind == "list" and kind.item is not None and kind.item.kind == "object":
@@ -182,7 +182,7 @@ def inner_class(kind: Type) -> Any:
     return None
 
 
-def resolve(path: str) -> tuple[Any, Field | None]:
+def resolve(path: str) -> tuple[object, Field | None]:
     """The dataclass that holds a field, and the field; for `metadata` and `spec` the class itself and None. Raises
     NotFound with a suggestion."""
     document, rest = _split(path)
@@ -232,7 +232,7 @@ def _defaults() -> dict[str, Any]:
     return found
 
 
-def _collect(value: Any, path: str, found: dict[str, Any]) -> None:
+def _collect(value: object, path: str, found: dict[str, object]) -> None:
     cls: Any = type(value)
     for field in schema.fields(cls):
         here = f"{path}.{field.key}"
@@ -245,7 +245,7 @@ def _collect(value: Any, path: str, found: dict[str, Any]) -> None:
 
 def paths() -> list[str]:
 
-    def below(cls: Any, path: str) -> list[str]:
+    def below(cls: object, path: str) -> list[str]:
         found = [path]
         for field in schema.fields(cls):
             here = f"{path}.{field.key}"

@@ -138,7 +138,7 @@ def history(
         _print_history(app, revisions, WORKLOAD.get(app, name), no_headers)
 
 
-def _document(name: str, namespace: str, revision: types_pb2.WorkloadRevision) -> dict[str, Any]:
+def _document(name: str, namespace: str, revision: types_pb2.WorkloadRevision) -> dict[str, object]:
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import Metadata, WorkloadSpec
     from cloudless.manifest.encode import manifest

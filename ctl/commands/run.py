@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -100,7 +100,7 @@ def _get_workflow(app: App, name: str) -> workflow_pb2.Workflow:
     return rpc.GetWorkflow(app.client, request).workflow
 
 
-def _input_schema(app: App, name: str) -> Any:
+def _input_schema(app: App, name: str) -> object:
     return json.loads(_get_workflow(app, name).spec.input_schema_json or "null")
 
 

@@ -48,7 +48,7 @@ def plain(message: Any) -> dict[str, Any]:
     return values
 
 
-def _plain(field: Any, value: Any) -> Any:
+def _plain(field: Any, value: Any) -> object:
     if field.message_type is not None:
         return plain(value)
     if field.enum_type is not None:
@@ -95,7 +95,7 @@ def print_result(app: App, format: str, value: Any, *lines: str) -> None:
 def print_list(
     app: App,
     format: str,
-    values: Iterable[Any],
+    values: Iterable[object],
     header: Sequence[str],
     rows: Sequence[Sequence[object]],
     *,
@@ -121,7 +121,7 @@ def print_change(app: App, format: str, item: Any, *, data: Callable[[Any], Any]
         show_data(app, format, [item], single=True, data=data, name=name)
 
 
-def print_documents(app: App, format: str, values: Sequence[Any]) -> None:
+def print_documents(app: App, format: str, values: Sequence[object]) -> None:
     """Prints `{"items": [...]}` for json, and one document for each value for yaml."""
     if format == "json":
         app.print(to_json({"items": values}))

@@ -72,11 +72,11 @@ def parse(template: str) -> list[_Block]:
     return blocks
 
 
-def render(template: str, value: Any) -> str:
+def render(template: str, value: object) -> str:
     return "".join(_render(parse(template), value))
 
 
-def _render(blocks: list[_Block], value: Any) -> Iterator[str]:
+def _render(blocks: list[_Block], value: object) -> Iterator[str]:
     for block in blocks:
         if block.path is None:
             yield block.text
@@ -91,7 +91,7 @@ def _render(blocks: list[_Block], value: Any) -> Iterator[str]:
                 yield from _render(block.inside, result)
 
 
-def _text(value: Any) -> str:
+def _text(value: object) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
@@ -144,13 +144,13 @@ def _step(found: re.Match[str]) -> Step:
     return lambda values: [value[key] for value in values if isinstance(value, dict) and key in value]
 
 
-def _children(value: Any) -> list[Any]:
+def _children(value: object) -> list[object]:
     if isinstance(value, dict):
         return list(value.values())
     return value if isinstance(value, list) else []
 
 
-def _deep(value: Any, key: str) -> Iterator[Any]:
+def _deep(value: object, key: str) -> Iterator[object]:
     if isinstance(value, dict) and key in value:
         yield value[key]
     for child in _children(value):
@@ -172,7 +172,7 @@ def _filter(found: re.Match[str]) -> Step:
             except ValueError:
                 wanted = literal
 
-    def holds(item: Any) -> bool:
+    def holds(item: object) -> bool:
         for name in names:
             if not isinstance(item, dict) or name not in item:
                 return False

@@ -87,7 +87,7 @@ class Resource:
         return [c.header for c in columns], [[c.cell(item, at) or "-" for c in columns] for item in items]
 
 
-def described_in(module: str) -> Callable[[App, Any], Iterator[str]]:
+def described_in(module: str) -> Callable[[App, object], Iterator[str]]:
     """That module's `describe`, imported on first use: it draws on other types, which a listing does not need."""
     return lambda app, item: importlib.import_module(module).describe(app, item)
 

@@ -112,14 +112,14 @@ class Stub:
             lambda message: message.deleted_name,
         )
 
-    def _method(self, verb: str) -> Unary[Any, Any]:
+    def _method(self, verb: str) -> Unary[object, object]:
         method: Unary[Any, Any] = getattr(rpc, f"{verb}{self.kind.name}")
         return method
 
     def _named(self, method: Rpc[Any, Any], namespace: str, name: str) -> Any:
         return method.request(name=name, **({"namespace": namespace} if self.kind.namespaced else {}))
 
-    def _query(self, method: Rpc[Any, Any], query: Query, **fields: Any) -> Any:
+    def _query(self, method: Rpc[Any, Any], query: Query, **fields: Any) -> object:
         """A request takes its filter either as `options` or as fields of its own."""
         request = method.request(**fields)
         target = request.options if "options" in request.DESCRIPTOR.fields_by_name else request

@@ -226,7 +226,7 @@ class Resolver:
             await update
         return found
 
-    def _egress_update(self, source: str, found: bytes) -> Coroutine[Any, Any, None] | None:
+    def _egress_update(self, source: str, found: bytes) -> Coroutine[object, object, None] | None:
         return None if isinstance(found, _AliasAnswer) else self.tell(source, found)
 
     def datagram(self, message: bytes, source: str, network: IPv4Network, reply: Callable[[bytes], None]) -> None:
@@ -245,7 +245,7 @@ class Resolver:
         reply(await pending())
 
     async def _reply_after(
-        self, update: Coroutine[Any, Any, None], found: bytes, reply: Callable[[bytes], None]
+        self, update: Coroutine[object, object, None], found: bytes, reply: Callable[[bytes], None]
     ) -> None:
         await update
         reply(found)

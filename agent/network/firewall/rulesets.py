@@ -181,12 +181,12 @@ def _nft_matches(left: Any, operator: str, right: Any) -> Iterator[Match]:
     yield Match(field, values, operator == "!=")
 
 
-def _tagged(value: Any) -> tuple[str, Any]:
+def _tagged(value: object) -> tuple[str, Any]:
     """The kind and body of a statement or expression, which is an object with one key."""
     return next(iter(value.items())) if isinstance(value, dict) else (UNKNOWN, None)
 
 
-def _nft_values(value: Any) -> Iterator[str]:
+def _nft_values(value: object) -> Iterator[str]:
     match value:
         case {"set": [*items]} | [*items]:
             for item in items:

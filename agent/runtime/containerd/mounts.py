@@ -7,7 +7,6 @@ import stat
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import structlog
 
@@ -105,12 +104,12 @@ class Mounter:
 
     def with_root_volume(
         self,
-        document: Mapping[str, Any],
+        document: Mapping[str, object],
         replica_id: str,
         container: Container,
         storage: ContainerStorage,
         image: RootFilesystem,
-    ) -> dict[str, Any]:
+    ) -> dict[str, object]:
         """Returns the OCI spec with the volume that is mounted at / as its root. Blocks. Raises FailedPrecondition,
         InvalidArgument."""
         volumes = {mount_target(mount.mount_path): mount.name for mount in container.volume_mounts}
@@ -159,7 +158,7 @@ class Mounter:
         storage: ContainerStorage,
         sandbox: Sandbox,
         container: Container,
-        image_config: Mapping[str, Any],
+        image_config: Mapping[str, object],
         *,
         owner: int,
     ) -> ContainerStorage:

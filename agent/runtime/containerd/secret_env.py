@@ -107,7 +107,7 @@ class SecretWrapper:
         (self._folder / container_id).unlink(missing_ok=True)
 
 
-def keep_in_memory(file: Path, spec: Mapping[str, Any]) -> None:
+def keep_in_memory(file: Path, spec: Mapping[str, object]) -> None:
     """Raises FailedPrecondition (StorageUnavailable)."""
     try:
         with open(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as out:
@@ -116,7 +116,9 @@ def keep_in_memory(file: Path, spec: Mapping[str, Any]) -> None:
         raise FailedPrecondition(f"cannot write {file}: {error.strerror}", reason="StorageUnavailable") from None
 
 
-def with_secrets(spec: Mapping[str, Any], secrets: Mapping[str, str], arguments: Sequence[str] = ()) -> dict[str, Any]:
+def with_secrets(
+    spec: Mapping[str, Any], secrets: Mapping[str, str], arguments: Sequence[str] = ()
+) -> dict[str, object]:
     """The configuration with these variables in the environment of its process, and with `arguments` in place of its
     last arguments."""
     process = spec["process"]

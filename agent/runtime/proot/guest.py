@@ -14,7 +14,7 @@ import os
 import stat
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from cloudless.agent.runtime.containerd.volumes.image_volumes import declared
 from cloudless.agent.runtime.process.state import ReplicaDirectory, seed_marker
@@ -48,7 +48,7 @@ def read_text(root: Path, path: str) -> str:
 
 
 def directories(
-    sandbox: Sandbox, container: Container, config: Mapping[str, Any], *, folder: ReplicaDirectory, root: Path
+    sandbox: Sandbox, container: Container, config: Mapping[str, object], *, folder: ReplicaDirectory, root: Path
 ) -> dict[str, Path]:
     """The container's ephemeral volumes and its image's VOLUMEs, by mount path. Creates those that are new."""
     ephemeral = {each.name: each.ephemeral for each in sandbox.spec.volumes if each.ephemeral is not None}

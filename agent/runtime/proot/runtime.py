@@ -152,7 +152,7 @@ class ProotRuntime(ProcessRuntime):
 
     def _record(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, group: str
-    ) -> dict[str, Any]:
+    ) -> dict[str, object]:
         confinement, found, image = self._ready(), self._launcher, self._unpacked[sandbox.replica_id, container.name]
         assert found is not None
         root, context = guest.root_of(folder, container.name), confine.merged(sandbox, container)
@@ -222,7 +222,7 @@ class ProotRuntime(ProcessRuntime):
         sandbox: Sandbox,
         container: Container,
         folder: state.ReplicaDirectory,
-        config: Mapping[str, Any],
+        config: Mapping[str, object],
         *,
         home: str,
     ) -> list[str]:
@@ -294,7 +294,7 @@ def proot_runtime(
     allowed: Callable[[], bool] = lambda: False,
     neighbours: Neighbours | None = None,
     ask_secrets: AskSecrets | None = None,
-    **others: Any,
+    **others: object,
 ) -> ProotRuntime:
     """The runtime in an agent's data directory. `others` are the process runtime's arguments."""
     directory = config.data_dir / unsandboxed.RUNTIME

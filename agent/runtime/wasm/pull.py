@@ -92,7 +92,7 @@ class ModulePuller:
         assert refused is not None
         raise refused
 
-    async def _only_layer(self, content: Mapping[str, Any], reference: Reference) -> Mapping[str, Any]:
+    async def _only_layer(self, content: Mapping[str, Any], reference: Reference) -> Mapping[str, object]:
         config, layers = parse_manifest(content)
         if len(layers) != 1:
             raise BadDocument(f"a module must have one layer, not {len(layers)}")
@@ -106,7 +106,7 @@ class ModulePuller:
                 raise BadDocument(f"it is an image for {str(architecture)[:32]}")
         return layer
 
-    async def _fetch(self, reference: Reference, layer: Mapping[str, Any], path: Path, progress: Progress) -> None:
+    async def _fetch(self, reference: Reference, layer: Mapping[str, object], path: Path, progress: Progress) -> None:
         """Downloads the layer from the first host that serves the right bytes."""
         hosts = list(self._registry.hosts(reference))
         while True:
@@ -140,7 +140,7 @@ class ModulePuller:
             await asyncio.to_thread(path.unlink, missing_ok=True)
             raise mismatch(f"the layer {digest} of {reference} does not match its digest")
 
-    def _take(self, layer_file: Path, layer: Mapping[str, Any], name: str, target: str) -> Image:
+    def _take(self, layer_file: Path, layer: Mapping[str, object], name: str, target: str) -> Image:
         """Blocks."""
         if layer.get("mediaType") in MODULE_TYPES:
             return self._modules.add_pulled(layer_file, name, manifest=target, now_ms=self._now_ms())
@@ -152,7 +152,7 @@ class ModulePuller:
             unpacked.unlink(missing_ok=True)
 
 
-def _fitting(manifests: object, name: str) -> Sequence[Mapping[str, Any]]:
+def _fitting(manifests: object, name: str) -> Sequence[Mapping[str, object]]:
     """The candidate descriptors for this runtime: first with a matching platform, then without a platform. Never empty.
     Raises BadDocument, or FailedPrecondition(PlatformMissing)."""
     stated = [

@@ -196,7 +196,7 @@ class WasmRuntime(ProcessRuntime):
 
     def _record(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, group: str
-    ) -> dict[str, Any]:
+    ) -> dict[str, object]:
         confinement = self._ready()
         fields = super()._record(sandbox, container, folder, group)
         # No private /tmp: the interpreter may be installed there, and a module cannot see /tmp anyway.

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 T = TypeVar("T")
 
 _THREAD_FROM_BYTES: Final = 64 << 10  # for less data, the handover to a thread costs more than the work
 
 
-async def compute(size: int, function: Callable[..., T], *arguments: Any) -> T:
+async def compute(size: int, function: Callable[..., T], *arguments: object) -> T:
     """Runs CPU work on `size` bytes without stalling the event loop."""
     if size < _THREAD_FROM_BYTES:
         return function(*arguments)

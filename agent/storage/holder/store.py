@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import structlog
 from prometheus_client import Counter, Gauge
@@ -138,7 +138,7 @@ class LocalStore:
         log.error("storage.chunk_damaged", chunk=name.hex(), remedy="check this node's disk; repair replaces the copy")
         self._loop.call_soon_threadsafe(self._damage.set)
 
-    async def _in(self, threads: Executor, function: Callable[..., T], *arguments: Any) -> T:
+    async def _in(self, threads: Executor, function: Callable[..., T], *arguments: object) -> T:
         try:
             return await self._loop.run_in_executor(threads, function, *arguments)
         except OSError as error:

@@ -91,7 +91,9 @@ class Call:
         async with self.backend.parser.hold(self.namespace):
             return await asyncio.to_thread(parse, data)
 
-    async def reply(self, root: str, fields: Mapping[str, Any] | str, headers: Mapping[str, str] | None = None) -> None:
+    async def reply(
+        self, root: str, fields: Mapping[str, object] | str, headers: Mapping[str, str] | None = None
+    ) -> None:
         await self.exchange.send_xml(documents.render(root, fields), headers)
 
     def page_size(self, parameter: str) -> int:

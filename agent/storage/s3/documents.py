@@ -22,7 +22,7 @@ class Markup(str):
     """XML that is written as it is. Every other string is escaped."""
 
 
-def render(root: str, fields: Mapping[str, Any] | str) -> bytes:
+def render(root: str, fields: Mapping[str, object] | str) -> bytes:
     """A document without its declaration. A mapping becomes nested elements, a list repeats its element, and None is
     left out."""
     return f"<{root}{'' if root in ('Error', 'PostResponse') else _NAMESPACE}>{_content(fields)}</{root}>".encode()

@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from datetime import datetime
-from typing import Any, Final
+from typing import Final
 
 from cloudless.agent.storage.s3 import checksums
 from cloudless.agent.storage.s3.errors import S3Error
@@ -46,7 +46,7 @@ def _holds(operator: str, name: str, value: str, wanted: str) -> bool:
     return all(part.startswith(wanted) for part in parts)
 
 
-def _document(encoded: str) -> tuple[float, list[Any]]:
+def _document(encoded: str) -> tuple[float, list[object]]:
     try:
         match json.loads(base64.b64decode("".join(encoded.split()), validate=True)):
             case {"expiration": str(at), "conditions": list(conditions), **rest} if _TIME.fullmatch(at) and not rest:
@@ -56,7 +56,7 @@ def _document(encoded: str) -> tuple[float, list[Any]]:
     raise _invalid("it must be JSON in base64, with conditions and an expiration such as 2030-01-31T12:00:00Z")
 
 
-def _triples(conditions: list[Any]) -> Iterator[tuple[str, str, str]]:
+def _triples(conditions: list[object]) -> Iterator[tuple[str, str, str]]:
     for condition in conditions:
         match condition:
             case dict() if condition and all(isinstance(value, str | int) for value in condition.values()):

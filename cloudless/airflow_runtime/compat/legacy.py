@@ -41,7 +41,7 @@ def install() -> None:
     dag_init, operator_init = DAG.__init__, BaseOperator.__init__
 
     @functools.wraps(dag_init)
-    def init_dag(dag: Any, *args: Any, **kwargs: Any) -> None:
+    def init_dag(dag: Any, *args: object, **kwargs: object) -> None:
         kwargs |= zip(("description", "schedule_interval"), args[1:], strict=False)
         has_intervals = "schedule_interval" in kwargs
         renamed = {"schedule_interval": "schedule", "timetable": "schedule", "concurrency": "max_active_tasks"}
@@ -58,10 +58,10 @@ def install() -> None:
             dag.timetable = DeltaDataIntervalTimetable(dag.timetable.delta)
 
     @functools.wraps(operator_init)
-    def init_operator(operator: Any, *args: Any, provide_context: bool = True, **kwargs: Any) -> None:
+    def init_operator(operator: object, *args: object, provide_context: bool = True, **kwargs: object) -> None:
         operator_init(operator, *args, **{_OF_TASKS.get(key, key): each for key, each in kwargs.items()})
 
-    def create_operator(cls: Any, *args: Any, **kwargs: Any) -> Any:
+    def create_operator(cls: Any, *args: Any, **kwargs: Any) -> object:
         if "execution_date" in kwargs and cls.__name__ in ("TriggerDagRunOperator", "ExternalTaskMarker"):
             kwargs |= {"logical_date": date} if (date := kwargs.pop("execution_date")) else {}
         if "use_task_execution_day" in kwargs:
@@ -91,7 +91,7 @@ def _adapt_postgres(module: Any) -> None:
     init = module.PostgresHook.__init__
 
     @functools.wraps(init)
-    def init_hook(hook: Any, *args: Any, **kwargs: Any) -> None:
+    def init_hook(hook: Any, *args: object, **kwargs: Any) -> None:
         init(hook, *args, **kwargs)
         hook.database = hook.database or kwargs.get("schema")
 
@@ -115,7 +115,7 @@ def _adapt_texts() -> None:
     context: Any = importlib.import_module("airflow.sdk.execution_time.context")
     variables_of = context.context_to_airflow_vars
 
-    def with_execution_date(*args: Any, **kwargs: Any) -> dict[str, str]:
+    def with_execution_date(*args: object, **kwargs: object) -> dict[str, str]:
         found: dict[str, str] = variables_of(*args, **kwargs)
         renamed = {"AIRFLOW_CTX_LOGICAL_DATE": "AIRFLOW_CTX_EXECUTION_DATE"}
         renamed["airflow.ctx.logical_date"] = "airflow.ctx.execution_date"
@@ -128,7 +128,7 @@ def _adapt_variables() -> None:
     """Under Airflow 2, a missing variable was a KeyError, and any value was stored as its text."""
     get, put = Variable.get, Variable.set
 
-    def get_or_raise(key: str, *args: Any, **kwargs: Any) -> Any:
+    def get_or_raise(key: str, *args: object, **kwargs: object) -> object:
         try:
             return get(key, *args, **kwargs)
         except AirflowRuntimeError as error:
@@ -136,7 +136,7 @@ def _adapt_variables() -> None:
                 raise
             raise KeyError(f"Variable {key} does not exist") from None
 
-    def set_as_text(key: str, value: Any, description: str | None = None, serialize_json: bool = False) -> None:
+    def set_as_text(key: str, value: object, description: str | None = None, serialize_json: bool = False) -> None:
         put(key, value if serialize_json else str(value), description, serialize_json)
 
     Variable.get, Variable.set = staticmethod(get_or_raise), staticmethod(set_as_text)
@@ -150,7 +150,7 @@ def _add_attributes() -> None:
     DAG.schedule_interval = property(lambda dag: dag.schedule)
 
 
-def context_of(run: Any, dag: Any) -> dict[str, Any]:
+def context_of(run: Any, dag: Any) -> dict[str, object]:
     """A run that was triggered has no neighbours in the schedule, so Airflow 2 gave it its own date for them."""
     date, is_scheduled = pendulum.instance(run.logical_date), run.run_type in ("scheduled", "backfill")
     following = pendulum.instance(run.data_interval_end) if is_scheduled else date
@@ -176,12 +176,12 @@ def context_of(run: Any, dag: Any) -> dict[str, Any]:
     return found
 
 
-def _previous_success(run: Any) -> Any:
+def _previous_success(run: Any) -> object:
     state = {"dag_id": run.dag_id, "logical_date": run.logical_date, "state": "success"}
     found = task_runner.SUPERVISOR_COMMS.send(comms.GetPreviousDagRun(**state)).dag_run
     return found and pendulum.instance(found.logical_date)
 
 
-def _events_by_uri(run: Any) -> dict[str, list[Any]]:
+def _events_by_uri(run: Any) -> dict[str, list[object]]:
     events = run.consumed_asset_events
     return {uri: [each for each in events if each.asset.uri == uri] for uri in (each.asset.uri for each in events)}

@@ -18,7 +18,7 @@ def adapt(sqlalchemy: Any) -> None:
     execute, begin, autobegin = connection.execute, connection.begin, connection._autobegin
 
     @functools.wraps(create)
-    def create_engine(*args: Any, **kwargs: Any) -> Any:
+    def create_engine(*args: object, **kwargs: object) -> object:
         engine = create(*args, **kwargs)
         engine.dialect.is_future = kwargs.get("future", False)  # it asks for the meanings of version 2
         return engine
@@ -31,12 +31,12 @@ def adapt(sqlalchemy: Any) -> None:
         autobegin(own)
         own._implicit = own.get_transaction()
 
-    def begin_explicitly(own: Any) -> Any:
+    def begin_explicitly(own: Any) -> object:
         if is_implicit(own):
             own.commit()
         return begin(own)
 
-    def execute_and_commit(own: Any, statement: Any, *values: Any, **named: Any) -> Any:
+    def execute_and_commit(own: Any, statement: Any, *values: object, **named: object) -> object:
         options = {key: named.pop(key) for key in ("execution_options",) if key in named}
         given: Any = values[0] if len(values) == 1 else values or named.get("parameters", named or None)
         if isinstance(statement, str):
@@ -51,7 +51,7 @@ def adapt(sqlalchemy: Any) -> None:
             own.commit()
         return result
 
-    def execute_on_engine(engine: Any, *args: Any, **kwargs: Any) -> Any:
+    def execute_on_engine(engine: Any, *args: Any, **kwargs: Any) -> object:
         with engine.connect() as own:
             result = own.execute(*args, **kwargs)
             return result.freeze()() if getattr(result, "returns_rows", False) else result
@@ -63,7 +63,7 @@ def adapt(sqlalchemy: Any) -> None:
     sqlalchemy.Row.keys = lambda row: row._mapping.keys()
 
 
-def _row(given: Any) -> Any:
+def _row(given: object) -> object:
     if given is None or isinstance(given, dict):
         return given
     return tuple(given) if isinstance(given, list | tuple) else (given,)

@@ -21,9 +21,9 @@ def install(version: str) -> None:
         key: str | None = BaseXCom.XCOM_RETURN_KEY,
         include_prior_dates: bool = False,
         *,
-        session: Any = None,
+        session: object = None,
         **options: Any,
-    ) -> Any:
+    ) -> object:
         own = task_runner.SUPERVISOR_COMMS
         run = {"dag_id": dag_id or ti.dag_id, "run_id": options.get("run_id") or ti.run_id}
 

@@ -12,7 +12,7 @@ import msgspec
 from airflow.sdk.execution_time import comms
 
 
-def listen(supervisor: Any) -> None:
+def listen(supervisor: object) -> None:
     ours, theirs = socket.socketpair()
     theirs.set_inheritable(True)
     os.environ["__AIRFLOW_SUPERVISOR_FD"] = str(theirs.detach())

@@ -12,7 +12,7 @@ from typing import Any
 BYTES_MAX = 300  # rows with the same columns compress to far less; a failure's details have no room for more
 
 
-def recorded(value: Any) -> str:
+def recorded(value: object) -> str:
     """Empty if all keys are sorted. `value` is as JSON gives it."""
     orders = list(_orders(value))
     if all(each == sorted(each) for each in orders):
@@ -28,7 +28,7 @@ def restored(value: Any, record: str) -> Any:
         raise ValueError(str(error)) from None
 
 
-def _orders(value: Any) -> Iterator[list[int]]:
+def _orders(value: object) -> Iterator[list[int]]:
     if isinstance(value, dict):
         ranks = {key: rank for rank, key in enumerate(sorted(value))}
         yield [ranks[key] for key in value]
@@ -38,7 +38,7 @@ def _orders(value: Any) -> Iterator[list[int]]:
             yield from _orders(each)
 
 
-def _restored(value: Any, orders: Iterator[list[int]]) -> Any:
+def _restored(value: object, orders: Iterator[list[int]]) -> object:
     if isinstance(value, list):
         return [_restored(each, orders) for each in value]
     if not isinstance(value, dict):

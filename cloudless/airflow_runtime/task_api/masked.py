@@ -67,7 +67,7 @@ def _warn(what: str) -> None:
     sys.stderr.write(f"warning: {what}; only tasks with the workspace that succeed can pass such values on\n")
 
 
-def _text(value: Any) -> str:
+def _text(value: object) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
@@ -82,7 +82,7 @@ def _forms(value: str) -> Iterator[str]:
             yield from (data.hex(), data.hex().upper(), *inner, *(x.replace("+", "-").replace("/", "_") for x in inner))
 
 
-def _hidden(value: Any, hide: Callable[[str], str]) -> Any:
+def _hidden(value: object, hide: Callable[[str], str]) -> object:
     if isinstance(value, dict):
         return {_hidden(key, hide): _hidden(each, hide) for key, each in value.items()}
     if isinstance(value, list | tuple):

@@ -60,12 +60,12 @@ def _instances(request: Any, run: Any) -> list[Any]:
     ]
 
 
-def get_ti_count(request: Any, own: Any) -> Any:
+def get_ti_count(request: Any, own: Any) -> object:
     found = [each for run in _selected(request, own) for each in _instances(request, run)]
     return comms.TICount(count=sum(not request.states or each.state in request.states for each in found))
 
 
-def get_task_states(request: Any, own: Any) -> Any:
+def get_task_states(request: Any, own: Any) -> object:
     states = {
         run.run_id: {
             each.task_id + (f"_{each.map_index}" if each.map_index >= 0 else ""): each.state or None
@@ -76,13 +76,13 @@ def get_task_states(request: Any, own: Any) -> Any:
     return comms.TaskStatesResult(task_states=states)
 
 
-def get_dr_count(request: Any, own: Any) -> Any:
+def get_dr_count(request: Any, own: Any) -> object:
     if not (request.logical_dates or request.run_ids):
         return comms.DRCount(count=len(fabric.runs(request.dag_id, ("state", "eq", request.states))))
     return comms.DRCount(count=sum(not request.states or x.state in request.states for x in _selected(request, own)))
 
 
-def get_dag_run_state(request: Any, _: Any) -> Any:
+def get_dag_run_state(request: Any, _: Any) -> object:
     found = fabric.call("Airflow", "SearchDagRuns", workflow=request.dag_id, run_id=request.run_id, limit=1)
     return comms.DagRunStateResult(state=found.runs[0].state)
 
@@ -126,12 +126,12 @@ def _dag_run(found: Any, own: Any) -> Any:
     return dates.dag_run(own.dag, found.run_id, found.run_type, time, dated, state=found.state, **times)
 
 
-def get_previous_dag_run(request: Any, own: Any) -> Any:
+def get_previous_dag_run(request: Any, own: Any) -> object:
     found = earlier(own, ("state", "eq", [request.state] if request.state else []))
     return comms.PreviousDagRunResult(dag_run=_dag_run(found[0], own) if found else None)
 
 
-def get_prev_successful_dag_run(_: Any, own: Any) -> Any:
+def get_prev_successful_dag_run(_: Any, own: Any) -> object:
     found, names = (
         earlier(own, ("state", "eq", ["success"])),
         {"data_interval_start", "data_interval_end", "start_date", "end_date"},
@@ -176,11 +176,11 @@ def _events(request: Any, events: list[dict[str, Any]]) -> Any:
     return comms.AssetEventsResult(asset_events=found[:: 1 if request.ascending else -1][: request.limit])
 
 
-def get_asset_event_by_asset(request: Any, own: Any) -> Any:
+def get_asset_event_by_asset(request: Any, own: Any) -> object:
     wanted = {name: value for name in ("name", "uri") if (value := getattr(request, name))}
     return _events(request, [each for each in asset_events(own) if wanted.items() <= each["asset"].items()])
 
 
-def get_asset_event_by_asset_alias(request: Any, own: Any) -> Any:
+def get_asset_event_by_asset_alias(request: Any, own: Any) -> object:
     alias = {"name": request.alias_name}
     return _events(request, [each for each in asset_events(own) if alias in each["source_aliases"]])

@@ -28,7 +28,7 @@ class XComGone(LookupError):
     pass
 
 
-def size(value: Any) -> int:
+def size(value: object) -> int:
     return len(_encoded(value))
 
 
@@ -37,11 +37,11 @@ def share_bytes(tasks: int, instances: int) -> int:
     return _RUN_BYTES // tasks // max(instances, 1)
 
 
-def _encoded(value: Any) -> bytes:
+def _encoded(value: object) -> bytes:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
 
 
-def _is_json(value: Any) -> bool:
+def _is_json(value: object) -> bool:
     """pandas writes NaN for a missing value, and a step's output cannot hold that."""
     try:
         json.dumps(value, allow_nan=False)
@@ -69,12 +69,12 @@ def fit(xcom: dict[str, Any], room_bytes: int, root: Path | None, run: int) -> N
             xcom[key], total = _written(data, root, run), total - len(data)
 
 
-def stored(value: Any, root: Path, run: int) -> dict[str, Any]:
+def stored(value: object, root: Path, run: int) -> dict[str, object]:
     """A reference for `value_of`."""
     return _written(_encoded(value), root, run)
 
 
-def _written(data: bytes, root: Path, run: int) -> dict[str, Any]:
+def _written(data: bytes, root: Path, run: int) -> dict[str, object]:
     path = f"xcoms/{run}/{uuid.uuid4().hex}.json"
     shared_directory((root / path).parent)
     with (root / path).open("wb") as file:

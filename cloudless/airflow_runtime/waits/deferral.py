@@ -27,7 +27,7 @@ _sleep = asyncio.sleep
 _abandoned: list[Any] = []  # never cancelled or collected: some triggers would stop the remote job that they watch
 
 
-def record(message: Any) -> dict[str, Any]:
+def record(message: Any) -> dict[str, object]:
     timeout = message.trigger_timeout
     fields = {name: getattr(message, name) for name in ("classpath", "trigger_kwargs", "next_method", "next_kwargs")}
     return fields | {"deadline": time.time() + timeout.total_seconds() if timeout else None}
@@ -56,7 +56,7 @@ def resume(deferred: dict[str, Any], ti: Any, wait: Wait, xcom: dict[str, Any]) 
 
 
 class _Watch:
-    def __init__(self, deferred: dict[str, Any], wait: Wait, xcom: dict[str, Any]) -> None:
+    def __init__(self, deferred: dict[str, Any], wait: Wait, xcom: dict[str, object]) -> None:
         self._deferred, self._wait, self._xcom = deferred, wait, xcom
         self._deadline: float = deferred["deadline"] or math.inf
         self._position: dict[str, str] | None = deferred.get("position")  # at the trigger's first sleep
@@ -88,7 +88,7 @@ class _Watch:
         _abandoned.append((self, task))
         return None if self._wait.is_leaving else task.result()
 
-    async def _first_event(self) -> Any:
+    async def _first_event(self) -> object:
         try:
             return await anext(self._trigger.run())
         finally:

@@ -19,7 +19,7 @@ from .waiting import HOLD_S, Wait
 _DEPTH_MAX = 6
 
 
-def prepare(task: Any, wait: Wait, xcom: dict[str, Any]) -> None:
+def prepare(task: Any, wait: Wait, xcom: dict[str, object]) -> None:
     """`task` is unmapped and rendered, and about to be executed."""
     if _may_defer_instead(task):
         task.deferrable = True
@@ -27,7 +27,7 @@ def prepare(task: Any, wait: Wait, xcom: dict[str, Any]) -> None:
         _leave_between_pokes(task, wait, xcom)
 
 
-def _is_airflows(item: Any) -> bool:
+def _is_airflows(item: object) -> bool:
     return str(getattr(item, "__module__", "")).startswith("airflow.")
 
 
@@ -46,7 +46,7 @@ def _may_restart(task: Any) -> bool:
     return not (is_fixed or task._pre_execute_hook) and _is_airflows(cls.execute) and _is_airflows(cls.pre_execute)
 
 
-def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, Any]) -> None:
+def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, object]) -> None:
     limit_s = task.execution_timeout.total_seconds() if task.execution_timeout else math.inf
     if pokes := wait.saved.get("pokes", 0):
         task.on_execute_callback = []
@@ -57,7 +57,7 @@ def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, Any]) -> None:
     interval_of, arguments = task._get_next_poke_interval, dict(getattr(task, "op_kwargs", None) or {})
     before = _plain([arguments, *_memory(task)])
 
-    def next_interval(started_at: Any, run_duration: Any, count: int) -> float:
+    def next_interval(started_at: object, run_duration: object, count: int) -> float:
         interval_s: float = interval_of(started_at, run_duration, pokes + count)
         if wait.is_short(interval_s) or _plain([arguments, *_memory(task)]) != before:
             return interval_s
@@ -71,7 +71,7 @@ def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, Any]) -> None:
     task._get_next_poke_interval = next_interval
 
 
-def _memory(task: Any) -> Iterator[Any]:
+def _memory(task: Any) -> Iterator[object]:
     """Where users' code keeps things between pokes. Airflow's own sensors declare that with `poke_mode_only`."""
     functions = [each for each in (type(task).poke, *vars(task).values()) if hasattr(each, "__globals__")]
     yield getattr(task, "op_args", None)
@@ -86,7 +86,7 @@ def _memory(task: Any) -> Iterator[Any]:
                 yield cell.cell_contents
 
 
-def _plain(value: Any, depth: int = 0) -> Any:
+def _plain(value: object, depth: int = 0) -> object:
     """A comparable copy of the data in a value. Clients, loggers and other objects of libraries count as None."""
     if isinstance(value, int | float | str | bytes | date | timedelta | set):
         return repr(value)

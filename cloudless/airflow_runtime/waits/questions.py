@@ -11,7 +11,7 @@ from airflow.sdk import serde
 from ..names import CHOICE, TIMED_OUT
 
 
-def described(task: Any) -> dict[str, Any]:
+def described(task: Any) -> dict[str, object]:
     schemas = {
         name: param.schema | ({"default": param.value} if param.has_value else {})
         for name, param in ((name, task.params.get_param(name)) for name in task.params)
@@ -34,7 +34,7 @@ def resume(own: Any, ti: Any) -> None:
     server.next_kwargs = {**asked["arguments"], "event": serde.serialize(_event(own, ti.task))}
 
 
-def _event(own: Any, task: Any) -> dict[str, Any]:
+def _event(own: Any, task: Any) -> dict[str, object]:
     answer = dict(own.given["answer"])
     timed_out, chosen = answer.pop(TIMED_OUT, False), answer.pop(CHOICE, task.defaults)
     if chosen is None:

@@ -31,7 +31,7 @@ class Wait:
         """Short intervals grow with the time waited, or the starts would keep a core busy."""
         return time.time() + max(interval_s, HOLD_S, min(self.waited_s / 10, _PAUSE_S_MAX))
 
-    def leave(self, due: float, **kept: Any) -> bool:
+    def leave(self, due: float, **kept: object) -> bool:
         """Plans the next container. False: `kept` does not fit into a checkpoint, so the task must stay."""
         try:
             if len(json.dumps(json.dumps(kept))) > _CHECKPOINT_BYTES_MAX:

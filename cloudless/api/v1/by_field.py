@@ -36,7 +36,7 @@ _SHARED_KEPT: Final = 1024
 _SHARED_BYTES_MAX: Final = 4096
 
 
-def fill(value: Any, message: Message) -> None:
+def fill(value: object, message: Message) -> None:
     """Writes a domain object into an empty message. Raises TypeError when the two shapes do not match."""
     _writer(cast(Any, type(value)), message.DESCRIPTOR)(value, message)
 
@@ -130,7 +130,7 @@ def _reader(cls: type, descriptor: Any) -> _Read:
 def _oneof_writer(oneof: Field) -> _Write:
     writers = {part.cls: (part.name, _writer(part.cls, part.descriptor.message_type)) for part in oneof.parts}
 
-    def write_oneof(value: Any, message: Any) -> None:
+    def write_oneof(value: object, message: Any) -> None:
         name, write = writers[type(value)]
         part = getattr(message, name)
         part.SetInParent()  # marks it present even if it has no fields
@@ -142,7 +142,7 @@ def _oneof_writer(oneof: Field) -> _Write:
 def _oneof_reader(oneof: Field) -> _Read:
     readers = {part.name: _reader(part.cls, part.descriptor.message_type) for part in oneof.parts}
 
-    def read_oneof(message: Any) -> Any:
+    def read_oneof(message: Any) -> object:
         name = message.WhichOneof(oneof.name)
         return readers[name](getattr(message, name)) if name in readers else None
 
@@ -153,7 +153,7 @@ def _shared_writer(write: _Write) -> _Write:
     """Wraps `write` with a cache of the serialised bytes of recent objects."""
     known: dict[int, tuple[Any, bytes]] = {}  # by id(), which stays unique while the cache holds the object
 
-    def write_shared(value: Any, message: spec_pb2.WorkloadSpec) -> None:
+    def write_shared(value: object, message: spec_pb2.WorkloadSpec) -> None:
         found = known.get(id(value))
         if found is not None and found[0] is value:
             message.MergeFromString(found[1])
@@ -172,7 +172,7 @@ def _shared(read: _Read) -> _Read:
     """Wraps `read` with a cache, so that recently read equal bytes give the same object."""
     known: dict[bytes, Any] = {}
 
-    def read_shared(message: spec_pb2.WorkloadSpec) -> Any:
+    def read_shared(message: spec_pb2.WorkloadSpec) -> object:
         data = message.SerializeToString()
         found = known.get(data)
         if found is None:

@@ -67,7 +67,7 @@ def from_proto(message: Message, cls: type[D]) -> D:
     return value if value is not None else by_field.from_proto(message, cls)
 
 
-def _find(cls: type, message_type: type[Message]) -> Any:
+def _find(cls: type, message_type: type[Message]) -> object:
     if Codec is None:
         return None
     try:
@@ -81,7 +81,7 @@ codec_of: Final = cast("Callable[[type, type[Message]], Any]", cache(_find))
 
 
 @cache
-def _codec(cls: type, descriptor: Any) -> Any:
+def _codec(cls: type, descriptor: object) -> object:
     """Builds a C codec from the field table. Raises NotImplementedError for shapes that codec.c does not support."""
     table, absent = [], []
     for place, field in enumerate(fields(cls, descriptor)):
@@ -95,7 +95,7 @@ def _codec(cls: type, descriptor: Any) -> Any:
     return Codec(cls, tuple(sorted(table, key=lambda each: each[0])), tuple(absent), cls in SHARED)
 
 
-def _extra(field: Field) -> Any:
+def _extra(field: Field) -> object:
     """Extra data for the field's kind: an enum's members by number, or a nested message's codec."""
     if field.kind == "enum":
         _, members = enum_tables(field.cls, field.descriptor.enum_type)
@@ -107,7 +107,7 @@ def _extra(field: Field) -> Any:
     return None
 
 
-def _absent(field: Field, extra: Any) -> Any:
+def _absent(field: Field, extra: Any) -> object:
     """The attribute's value if the message lacks the field. Ellipsis means a new dict."""
     if field.kind == "enum":
         return extra[0]

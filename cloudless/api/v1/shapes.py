@@ -67,11 +67,11 @@ def _parts(oneof: Any, classes: list[Any]) -> Iterator[Field]:
             yield Field(part.name, "message", True, by_name[part.message_type.name], part)
 
 
-def _is_union(hint: Any) -> bool:
+def _is_union(hint: object) -> bool:
     return typing.get_origin(hint) in (Union, types.UnionType)
 
 
-def _kind(hint: Any) -> tuple[Kind, Any]:
+def _kind(hint: object) -> tuple[Kind, object]:
     origin = typing.get_origin(hint)
     if origin is tuple:
         item = typing.get_args(hint)[0]

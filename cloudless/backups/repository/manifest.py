@@ -141,7 +141,7 @@ def decode_pieces(fields: Any, size: int, locations: dict[str, Location]) -> lis
     return pieces
 
 
-def number(value: Any, most: int, *, least: int = 0) -> int:
+def number(value: object, most: int, *, least: int = 0) -> int:
     if type(value) is not int or not least <= value <= most:
         raise ValueError
     return value

@@ -39,10 +39,10 @@ class Expression:
             raise AttributeError(name)
         return self[name]
 
-    def __getitem__(self, key: Any) -> Expression:
+    def __getitem__(self, key: object) -> Expression:
         return self._followed_by(f".{key}" if isinstance(key, str) and _NAME.fullmatch(key) else f"[{cel_of(key)}]")
 
-    def __call__(self, *arguments: Any) -> Expression:
+    def __call__(self, *arguments: object) -> Expression:
         return self._followed_by(f"({', '.join(map(cel_of, arguments))})")
 
     def __str__(self) -> str:
@@ -74,7 +74,7 @@ class Expression:
     __mod__ = _binary("%")
 
 
-def cel_of(value: Any) -> str:
+def cel_of(value: object) -> str:
     """Of an expression, or of a JSON value that may hold some."""
     if isinstance(value, Expression):
         return value._cel
@@ -85,5 +85,5 @@ def cel_of(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False, allow_nan=False)
 
 
-def _operand(value: Any) -> str:
+def _operand(value: object) -> str:
     return f"({value._cel})" if isinstance(value, Expression) and not value._simple else cel_of(value)

@@ -74,7 +74,7 @@ def _outputs(result: Mapping[str, Any]) -> Any:
     return _normalised({"phase": result["phase"], "error": error, "output": result["output"], "steps": steps})
 
 
-def _normalised(value: Any) -> Any:
+def _normalised(value: object) -> Any:
     if isinstance(value, dict):
         return {key: _normalised(each) for key, each in value.items()}
     if isinstance(value, list):
@@ -95,7 +95,7 @@ def unmet(expected: Expected, result: WorkflowTestResult) -> list[str]:
     return [f"{path}: expected {_shown(want)}, got {_shown(got)}" for path, got, want in found]
 
 
-def _differences(path: str, left: Any, right: Any, *, partial: bool) -> Iterator[tuple[str, Any, Any]]:
+def _differences(path: str, left: object, right: object, *, partial: bool) -> Iterator[tuple[str, Any, Any]]:
     if isinstance(left, list) and isinstance(right, list | tuple) and len(left) == len(right):
         left, right = ({str(at): item for at, item in enumerate(each)} for each in (left, right))
     if isinstance(left, dict) and isinstance(right, dict):
@@ -106,6 +106,6 @@ def _differences(path: str, left: Any, right: Any, *, partial: bool) -> Iterator
         yield path, left, right
 
 
-def _shown(value: Any) -> str:
+def _shown(value: object) -> str:
     text = "nothing" if value is _MISSING else json_values.encode(value)
     return text if len(text) <= _SHOWN_CHARS_MAX else text[:_SHOWN_CHARS_MAX] + "..."

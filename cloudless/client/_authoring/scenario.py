@@ -98,7 +98,7 @@ class Scenario(_Strict, frozen=True):
             raise ValueError("a stub has no answer")
 
 
-def scenario_of(fields: Mapping[str, Any]) -> Scenario:
+def scenario_of(fields: Mapping[str, object]) -> Scenario:
     """Raises InvalidArgument."""
     try:
         return msgspec.convert(fields, Scenario)

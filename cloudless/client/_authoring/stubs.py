@@ -47,7 +47,7 @@ class _TemplateContext:
 
 
 class Stubs:
-    def __init__(self, scenario: Scenario, functions: Mapping[str, Callable[[Any], Any]]) -> None:
+    def __init__(self, scenario: Scenario, functions: Mapping[str, Callable[[object], object]]) -> None:
         self._answers = {name: each if isinstance(each, list) else [each] for name, each in scenario.stubs.items()}
         self._functions = functions
         self._names: Final = frozenset({*self._answers, *functions})
@@ -99,7 +99,7 @@ class Stubs:
         return self._answers[name][min(self._calls[step], len(self._answers[name])) - 1]
 
 
-def _called(function: Callable[[Any], Any], step: str, token: Token, given: Any) -> events.Event:
+def _called(function: Callable[[object], object], step: str, token: Token, given: object) -> events.Event:
     try:
         return events.Complete(token.id, token.attempt, json_values.checked(function(given), f"the stub of {step}"))
     except TaskError as error:

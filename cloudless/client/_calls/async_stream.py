@@ -18,7 +18,7 @@ class AsyncStream(Generic[T]):
     """An asynchronous iterator over a watch or a log, for one reading task. It starts with the first `anext`, and
     cancelling the reader ends it. Use it in an `async with` block, or call `close`."""
 
-    def __init__(self, transport: AsyncTransport, steps: Steps[Any]) -> None:
+    def __init__(self, transport: AsyncTransport, steps: Steps[object]) -> None:
         self._transport = transport
         self._steps = steps
         self._closed = asyncio.Event()

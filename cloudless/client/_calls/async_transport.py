@@ -39,7 +39,7 @@ class AsyncTransport(Router):
         for channel in self._take_channels():
             await channel.close()
 
-    async def run_blocking(self, work: Callable[[Callable[[Call], Any]], T]) -> T:
+    async def run_blocking(self, work: Callable[[Callable[[Call], object]], T]) -> T:
         """Runs a deployment in a thread, because it reads files. It gets a function that makes a call."""
 
         async def send(call: Call) -> Any:

@@ -21,7 +21,7 @@ def rpcs() -> Mapping[str, Rpc[Any, Any]]:
     return {name: each for name, each in vars(_generated).items() if isinstance(each, Rpc)}
 
 
-def call(method: str, **fields: Any) -> Call:
+def call(method: str, **fields: object) -> Call:
     rpc = rpcs()[method]
     return rpc.call(rpc.request(**fields))
 

@@ -18,7 +18,7 @@ class Stream(Generic[T]):
     """An iterator over a watch or a log, for one reading thread. It starts with the first `next`. Use it in a `with`
     block, or call `close`."""
 
-    def __init__(self, transport: Transport, steps: Steps[Any]) -> None:
+    def __init__(self, transport: Transport, steps: Steps[object]) -> None:
         self._transport = transport
         self._steps = steps
         self._closed = threading.Event()
@@ -94,6 +94,6 @@ def run(transport: Transport, steps: Steps[T]) -> T:
     return result
 
 
-def _held_open(requests: list[Any], closed: threading.Event) -> Iterator[Any]:
+def _held_open(requests: list[object], closed: threading.Event) -> Iterator[Any]:
     yield from requests
     closed.wait()

@@ -72,7 +72,7 @@ class Transport(Router):
         with _routing.findings_to(lambda _: None):
             return self.call(call.service, call.method, call.request, write=call.write, at_most_once=call.at_most_once)
 
-    def run_blocking(self, work: Callable[[Callable[[Call], Any]], T]) -> T:
+    def run_blocking(self, work: Callable[[Callable[[Call], object]], T]) -> T:
         """Runs a deployment, which gets `send`."""
         return work(self.send)
 
@@ -156,7 +156,7 @@ class Transport(Router):
                 call.cancel()
 
     def stream(
-        self, service: str, method: str, request: Any, *, timeout_ms: int | None = None
+        self, service: str, method: str, request: object, *, timeout_ms: int | None = None
     ) -> tuple[Iterator[Any], Callable[[], None]]:
         """A call that answers with a stream: its messages, and a function that ends it. `request` may be an iterator
         of messages. The messages raise CloudlessError where the call fails; after being ended they just stop.

@@ -44,7 +44,13 @@ class FakeTasks:
         return asyncio.run(self.run_async(type, input, retries=retries, key=key, headers=headers))
 
     async def run_async(
-        self, type: str, input: Any = None, *, retries: int = 0, key: str = "", headers: Mapping[str, str] | None = None
+        self,
+        type: str,
+        input: object = None,
+        *,
+        retries: int = 0,
+        key: str = "",
+        headers: Mapping[str, str] | None = None,
     ) -> TaskOutcome:
         """As `run`, on the caller's event loop."""
         subscriptions = self._worker._subscriptions

@@ -58,7 +58,7 @@ class BusinessError(Exception):
     """An outcome that the workflow expects, and catches by its `code`. It is never retried. `payload` becomes the
     output of the step that catches it."""
 
-    def __init__(self, code: str, message: str = "", *, payload: Any = None) -> None:
+    def __init__(self, code: str, message: str = "", *, payload: object = None) -> None:
         super().__init__(f"{code}: {message}" if message else code)
         self.code, self.message, self.payload = code, message, payload
 

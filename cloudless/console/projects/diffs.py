@@ -29,7 +29,7 @@ def differences(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> list
     return found + [rest] * (len(names) > _FILES_MAX)
 
 
-def _difference(name: str, before: bytes | None, after: bytes | None) -> dict[str, Any]:
+def _difference(name: str, before: bytes | None, after: bytes | None) -> dict[str, object]:
     old, new = text_of(before or b""), text_of(after or b"")
     lines = ["@@ not text"] if old is None or new is None else list(islice(_lines(old, new), _LINES_MAX + 1))
     change = "added" if before is None else "removed" if after is None else "changed"

@@ -123,7 +123,7 @@ def _planned(fabric: Fabric, reading: Reading, pasted: Pasted, dry_run: bool) ->
     return deployment
 
 
-def _resources(result: sequence.Result) -> list[dict[str, Any]]:
+def _resources(result: sequence.Result) -> list[dict[str, object]]:
     """Raises an error that is of no single resource, or that denies the first."""
     errors = [each.error for each in result.outcomes]
     if (error := result.error) is not None and (
@@ -138,13 +138,13 @@ def _resources(result: sequence.Result) -> list[dict[str, Any]]:
     ]
 
 
-def _source_diffs(base: Revision, reading: Reading) -> list[dict[str, Any]]:
+def _source_diffs(base: Revision, reading: Reading) -> list[dict[str, object]]:
     before = app_source.opened(base, {})
     before.files.update(reading.local.restored)
     return diffs.differences(app_source.contents(before), app_source.contents(reading.local))
 
 
-def _resource_diffs(fabric: Fabric, parsed: Parsed, result: sequence.Result) -> list[dict[str, Any]]:
+def _resource_diffs(fabric: Fabric, parsed: Parsed, result: sequence.Result) -> list[dict[str, object]]:
     """Against what is stored, so that it also shows a manual change that the source undoes."""
     updated = {(each.kind, each.namespace, each.name) for each in result.outcomes if each.changed == "updated"}
     compared = [each for each in parsed.documents if (each.kind.name, *each.key) in updated]
@@ -172,7 +172,7 @@ def _placement(parsed: Parsed, warnings: list[Problem]) -> control_pb2.PlanWorkl
     return request
 
 
-async def _forecast(api: Api, request: control_pb2.PlanWorkloadsRequest) -> Any:
+async def _forecast(api: Api, request: control_pb2.PlanWorkloadsRequest) -> object:
     response = control_pb2.PlanWorkloadsResponse()
     if request.workloads or request.volumes:
         response = await api.call("PlanWorkloads", request)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from cloudless.core.quick import quick_frozen
 
@@ -58,6 +58,6 @@ class AuditCheckpoint:
         return f"{self.first_sequence}\n{self.previous_hash}\n{self.sequence}\n{self.hash}\n{self.time_ms}".encode()
 
 
-def chain_hash(previous_hash: str, fields: Sequence[Any]) -> str:
+def chain_hash(previous_hash: str, fields: Sequence[object]) -> str:
     """The hash of a record. The fields are all of the record's except `hash`, in their order."""
     return hashlib.sha256((_HASHED % (previous_hash, *fields)).encode(errors="replace")).hexdigest()

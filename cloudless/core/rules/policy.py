@@ -143,7 +143,7 @@ def _rule(rule: PolicyRule, path: str) -> Iterator[Violation]:
             yield from _condition(condition, here)
 
 
-def _condition(condition: Any, path: str) -> Iterator[Violation]:
+def _condition(condition: object, path: str) -> Iterator[Violation]:
     match condition:
         case CapabilityCondition():
             yield from _words(condition.add, sorted(CAPABILITIES), f"{path}.add")

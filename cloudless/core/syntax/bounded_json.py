@@ -35,7 +35,7 @@ def loads(text: str | bytes, *, object_pairs_hook: Callable[[list[tuple[str, Any
     return _CountingDecoder(object_pairs_hook).decode(text)
 
 
-def dumps(encoder: json.JSONEncoder, value: Any) -> str:
+def dumps(encoder: json.JSONEncoder, value: object) -> str:
     """As `encoder.encode`."""
     text = "".join(encoder.iterencode(value)) if allowance.is_background() else encoder.encode(value)
     allowance.spend(len(text) // CHARS_PER_UNIT)

@@ -9,7 +9,7 @@ import base64
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 DOCKER_HUB: Final = "docker.io"
 CONFIG_BYTES_MAX: Final = 2**20
@@ -93,7 +93,7 @@ def _by_scope(by_key: Mapping[str, Credential]) -> dict[str, Credential]:
     return {scope: found for scope, found in (hosts | scopes | exact).items() if scope}
 
 
-def _credential(entry: Any) -> Credential | None:
+def _credential(entry: object) -> Credential | None:
     if not isinstance(entry, dict):
         return None
     values = [entry.get(key, "") for key in ("username", "password", "identitytoken", "auth")]
@@ -108,6 +108,6 @@ def _credential(entry: Any) -> Credential | None:
     return Credential(username, password.rstrip("\0"), identity_token)
 
 
-def _is_text(value: Any) -> bool:
+def _is_text(value: object) -> bool:
     """Rejects lone surrogates, which JSON allows but which cannot be encoded for sending."""
     return isinstance(value, str) and not any("\ud800" <= character <= "\udfff" for character in value)

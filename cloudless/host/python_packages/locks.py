@@ -38,7 +38,7 @@ def selected(text: str, directory: Path, python: Interpreter) -> str:
     return f'lock-version = "1.0"\ncreated-by = "cloudless"\npackages = {_inline(packages)}\n'
 
 
-def _inline(value: Any) -> str:
+def _inline(value: object) -> str:
     """Returns TOML for texts, and for lists and tables of them. Empty fields are left out."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{_inline(key)} = {_inline(each)}" for key, each in value.items() if each) + "}"

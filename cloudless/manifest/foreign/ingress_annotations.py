@@ -136,7 +136,7 @@ def read_annotations(source: Reader, namespace: str, ingress_class: str = "") ->
     return found
 
 
-def _defaults(source: Reader, ingress_class: str) -> dict[str, Any]:
+def _defaults(source: Reader, ingress_class: str) -> dict[str, object]:
     """Those of the controller that the class names, or else the annotations."""
     for hint in (ingress_class, " ".join(source.names())):
         if "traefik" in hint:

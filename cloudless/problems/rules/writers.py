@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes.change import Indexed, Resource
@@ -14,7 +14,7 @@ from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.resources.volume.model import VolumeSpec
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import volume_pb2
+    from cloudless.api.v1 import types_pb2, volume_pb2
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
@@ -26,11 +26,11 @@ def problems(facts: Facts) -> Iterator[Problem]:
         yield Problem(Severity.WARNING, "volume", finding.name, reason, finding.message, finding.remedy, namespace)
 
 
-def _resource(kind: str, item: volume_pb2.PersistentVolume, spec_type: type) -> Resource:
+def _resource(kind: str, item: volume_pb2.PersistentVolume | types_pb2.Workload, spec_type: type) -> Resource:
     return Resource(kind, from_proto(item.metadata, Metadata), from_proto(item.spec, spec_type))
 
 
-def _workload(item: Any) -> Resource:
+def _workload(item: types_pb2.Workload) -> Resource:
     """A viewer does not see the commands of a Compose app, so two hidden ones must not count as the same."""
     workload = _resource("Workload", item, WorkloadSpec)
     containers = tuple(

@@ -105,11 +105,11 @@ def _texts(parent: dict[str, Any], name: str) -> list[str]:
     return texts
 
 
-def _as_list(value: Any) -> list[Any]:
+def _as_list(value: object) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def _check_fields(value: Any, known: Collection[str]) -> None:
+def _check_fields(value: object, known: Collection[str]) -> None:
     if not isinstance(value, dict):
         raise _malformed(f"expected an object with {', '.join(known)}")
     for name in value:
@@ -117,7 +117,7 @@ def _check_fields(value: Any, known: Collection[str]) -> None:
             raise _unsupported(repr(name[:60]))
 
 
-def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
     if len(fields := dict(pairs)) < len(pairs):
         raise _malformed("an object has a field twice")
     return fields

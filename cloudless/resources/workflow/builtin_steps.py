@@ -185,7 +185,7 @@ def lineage_node(c: Checker, spec: WorkflowSpec, namespace: str) -> Node | None:
     return _hook(":lineage", "lineage", _work(c, "lineage", values, secrets))
 
 
-def _work(c: Checker, task_type: str, values: Mapping[str, Any], secrets: Mapping[str, str]) -> Work:
+def _work(c: Checker, task_type: str, values: Mapping[str, object], secrets: Mapping[str, str]) -> Work:
     return Work(Executor.BUILTIN, c.assembled(task_type), c.assembled(values), secrets)
 
 
@@ -199,7 +199,7 @@ def _undeclared(name: str, namespace: str) -> WorkflowProvider:
     return WorkflowProvider(name, "" if name == MOCK else f"http://{name}.{namespace}.{service.DOMAIN}/v1")
 
 
-def _provider(provider: WorkflowProvider, model: str = "") -> Any:
+def _provider(provider: WorkflowProvider, model: str = "") -> object:
     if provider.name == MOCK:
         return {"name": MOCK, "type": MOCK, "mode": model or mock_ai.GOOD}
     return _literal({"name": provider.name, "type": "openai", "url": provider.url, "model": model or provider.model})

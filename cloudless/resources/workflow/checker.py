@@ -52,7 +52,7 @@ class Checker:
             return NULL
         return value
 
-    def template(self, path: str, value: Any) -> Value:
+    def template(self, path: str, value: object) -> Value:
         """A JSON value whose strings may contain `${{ }}`. An error names the string's own path."""
         before = len(self.violations)
         for here, text in _strings(path, value):
@@ -60,7 +60,7 @@ class Checker:
                 self.checked(here, evaluation.value_of(text))
         return evaluation.value_of(value) if len(self.violations) == before else NULL
 
-    def assembled(self, value: Any) -> Value:
+    def assembled(self, value: object) -> Value:
         """A template whose parts have been checked."""
         return NULL if self.violations else evaluation.value_of(value)
 
@@ -138,7 +138,7 @@ class Checker:
         return value
 
 
-def _strings(path: str, value: Any) -> Iterable[tuple[str, str]]:
+def _strings(path: str, value: object) -> Iterable[tuple[str, str]]:
     if isinstance(value, str):
         yield path, value
     elif isinstance(value, dict):

@@ -23,7 +23,7 @@ _TEMPLATED: Final = re.compile(r"\.(initC|c)ontainers\[\d+\]\.((command|args)\[\
 _VARIABLE: Final = re.compile(r"\$\$|\$\(([^()]+)\)")
 
 
-def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
+def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: object) -> Work:
     """`step_input` is a template that has been checked."""
     before = len(c.violations)
     refused = {
@@ -90,7 +90,7 @@ def batch_work(c: Checker, path: str, step: WorkflowStep) -> Work:
     return Work(Executor.BATCH, input=c.assembled("${{ item }}"))
 
 
-def _values(c: Checker, path: str, container: Container) -> dict[str, Any]:
+def _values(c: Checker, path: str, container: Container) -> dict[str, object]:
     filled: set[str] = set()
     for each in container.env:  # a value may hold earlier ones
         if templates.has_expression(each.value) or not filled.isdisjoint(_VARIABLE.findall(each.value)):
@@ -115,7 +115,7 @@ def _values(c: Checker, path: str, container: Container) -> dict[str, Any]:
     return {"command": list(container.command), "args": list(container.args), "env": env}
 
 
-def _texts(value: Any, path: str) -> Iterator[tuple[str, str]]:
+def _texts(value: object, path: str) -> Iterator[tuple[str, str]]:
     if isinstance(value, str):
         yield path, value
     elif isinstance(value, tuple):

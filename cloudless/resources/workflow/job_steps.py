@@ -54,5 +54,5 @@ def _filled(container: Container, values: Mapping[str, Any]) -> Container:
     )
 
 
-def _text(value: Any) -> str:
+def _text(value: object) -> str:
     return value if isinstance(value, str) else json_values.encode(value)

@@ -32,7 +32,7 @@ class Context(Protocol):
 
     now_ms: int
 
-    def variable(self, name: str) -> Any:
+    def variable(self, name: str) -> object:
         """`vars.NAME` in CEL, `NAME` in FEEL."""
 
     def variable_names(self) -> list[str]: ...
@@ -42,7 +42,7 @@ class Context(Protocol):
 
     def step_names(self) -> list[str]: ...
 
-    def fact(self, name: str) -> Any:
+    def fact(self, name: str) -> object:
         """`input`, `run`, `step`, `item`, `index`, `output`, `previous`, `error` or `event`."""
 
     def charge(self, cost: int) -> None:
@@ -76,7 +76,7 @@ class Detached:
     def __init__(self, now_ms: int, variables: Mapping[str, Any]) -> None:
         self.now_ms, self._variables = now_ms, variables
 
-    def variable(self, name: str) -> Any:
+    def variable(self, name: str) -> object:
         return self._variables[name]
 
     def variable_names(self) -> list[str]:

@@ -119,7 +119,7 @@ class _Parser(Cursor):
         return tree("name", text)
 
 
-def evaluate(text: str, context: Context, meter: Meter) -> Any:
+def evaluate(text: str, context: Context, meter: Meter) -> object:
     """A JSON value. Raises ExpressionError."""
     try:
         return meter.json(_Interpreter(context, meter).value(parse(text).tree), to_json)
@@ -149,7 +149,7 @@ class _Interpreter:
                 return self._binary(node.value, self.value(node.parts[0]), node.parts[1])
         return node.value
 
-    def _variable(self, name: str) -> Any:
+    def _variable(self, name: str) -> object:
         if name not in self._variables:
             try:
                 self._variables[name] = from_json(self._context.variable(name), self._meter)
@@ -157,7 +157,7 @@ class _Interpreter:
                 raise ExpressionError(f"the variable {name[:60]} is not set") from None
         return self._variables[name]
 
-    def _binary(self, sign: str, left: Any, other: Tree) -> Any:
+    def _binary(self, sign: str, left: object, other: Tree) -> object:
         if sign in ("&&", "||"):
             return sign == "||" if _boolean(left) == (sign == "||") else _boolean(self.value(other))
         right = self.value(other)
@@ -176,7 +176,7 @@ class _Interpreter:
         return bool(result)
 
 
-def _member(owner: Any, key: Any) -> Any:
+def _member(owner: object, key: object) -> object:
     if type(owner) is dict and type(key) is str:
         return owner.get(key)
     if type(owner) is list and type(key) is Decimal:
@@ -186,13 +186,13 @@ def _member(owner: Any, key: Any) -> Any:
     return None
 
 
-def _unary(sign: str, value: Any) -> Any:
+def _unary(sign: str, value: object) -> object:
     if sign == "empty":
         return value in (None, "", [], {})
     return not _boolean(value) if sign == "!" else DECIMAL.minus(_number(value))
 
 
-def _boolean(value: Any) -> bool:
+def _boolean(value: object) -> bool:
     if type(value) is str:
         return len(value) == 4 and value.lower() == "true"
     if value is not None and type(value) is not bool:
@@ -200,7 +200,7 @@ def _boolean(value: Any) -> bool:
     return bool(value)
 
 
-def _number(value: Any) -> Decimal:
+def _number(value: object) -> Decimal:
     if type(value) is Decimal:
         return value
     if value in (None, ""):

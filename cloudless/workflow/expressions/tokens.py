@@ -31,7 +31,7 @@ class Tree(NamedTuple):
     height: int
 
 
-def tree(kind: str, value: Any = None, *parts: Tree) -> Tree:
+def tree(kind: str, value: object = None, *parts: Tree) -> Tree:
     height = 1 + max((part.height for part in parts), default=0)
     if height > HEIGHT_MAX:
         raise ExpressionError(f"the expression chains more than {HEIGHT_MAX} operations")

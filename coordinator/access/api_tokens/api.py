@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
@@ -36,7 +36,7 @@ _TOKENS: Final = Collection.of(TABLE)
 
 
 class ApiTokens(BaseHandlers):
-    async def CreateApiToken(self, request: pb.CreateApiTokenRequest, context: Any) -> pb.CreateApiTokenResponse:
+    async def CreateApiToken(self, request: pb.CreateApiTokenRequest, context: object) -> pb.CreateApiTokenResponse:
         caller = current().caller
         bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)
         refuse_violations(_violations(request, User(caller.name, bindings)))
@@ -50,13 +50,13 @@ class ApiTokens(BaseHandlers):
         )
         return pb.CreateApiTokenResponse(token=_to_proto(token), bearer_token=text)
 
-    async def ListApiTokens(self, request: pb.ListApiTokensRequest, context: Any) -> pb.ListApiTokensResponse:
+    async def ListApiTokens(self, request: pb.ListApiTokensRequest, context: object) -> pb.ListApiTokensResponse:
         snapshot, caller, now_ms = self._backend.store.snapshot, current().caller, self._backend.clock.now_ms()
         query = listing.cluster_wide(lambda token: _manages(caller, token) and is_usable(snapshot.state, token, now_ms))
         page = listing.page(_TOKENS, snapshot, query, request, _to_proto)
         return pb.ListApiTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
 
-    async def RevokeApiToken(self, request: pb.RevokeApiTokenRequest, context: Any) -> pb.RevokeApiTokenResponse:
+    async def RevokeApiToken(self, request: pb.RevokeApiTokenRequest, context: object) -> pb.RevokeApiTokenResponse:
         token = find(self._backend.state, required(request.id, "id"))
         if not self._backend.remembers() and (token is None or not _manages(current().caller, token)):
             raise not_found()
@@ -65,7 +65,7 @@ class ApiTokens(BaseHandlers):
         return pb.RevokeApiTokenResponse()
 
     async def EndConsoleSessions(
-        self, request: pb.EndConsoleSessionsRequest, context: Any
+        self, request: pb.EndConsoleSessionsRequest, context: object
     ) -> pb.EndConsoleSessionsResponse:
         token = find(self._backend.state, current().caller.token_id)
         if token is not None:  # no other credential has sessions

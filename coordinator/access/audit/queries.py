@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Collection
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from cloudless.coordinator.access.core.audit import CHECKPOINTS, RECORDS
 from cloudless.coordinator.core.disk_table import DiskTable, Row
@@ -31,7 +31,7 @@ class Filter:
     action: str = ""
     outcome: str = ""
 
-    def sql(self) -> tuple[str, list[Any]]:
+    def sql(self) -> tuple[str, list[object]]:
         given = {
             "time_ms >= ?": self.since_ms,
             "time_ms < ?": self.until_ms,

@@ -136,7 +136,7 @@ class Logins:
 
     async def _redeem(
         self, provider: Provider, login: dict[str, str], *, code: str, state: str, iss: str
-    ) -> tuple[dict[str, Any], str]:
+    ) -> tuple[dict[str, object], str]:
         """The token endpoint's answer to the code of a redirect, and the nonce that its ID token must have."""
         expected, nonce = login.pop("state"), login.pop("nonce")
         if iss not in ("", self._config.issuer) or not id_tokens.is_same(state, expected) or not _is_code(code):
@@ -179,7 +179,7 @@ class Logins:
         return self._tickets().open(flow, ticket, now_ms=self._backend.clock.now_ms())
 
     async def _complete(
-        self, provider: Provider, answer: Mapping[str, Any], flow: str, *, nonce: str
+        self, provider: Provider, answer: Mapping[str, object], flow: str, *, nonce: str
     ) -> pb.LoginResult:
         """Exchanges the token endpoint's answer for an API token. The provider's own tokens are discarded."""
         backend, config, description = self._backend, self._config, f"login by {flow}"
@@ -203,7 +203,7 @@ class Logins:
             raise _refusal(answer)
         token = answer.get("id_token")
 
-        def validated(keys: list[dict[str, Any]]) -> dict[str, Any]:
+        def validated(keys: list[dict[str, object]]) -> dict[str, Any]:
             config, now_ms = self._config, self._backend.clock.now_ms()
             return id_tokens.validate(
                 token, keys, issuer=config.issuer, client_id=config.client_id, nonce=nonce, now_ms=now_ms
@@ -230,7 +230,7 @@ def _challenge(verifier: str) -> dict[str, str]:
     return {"code_challenge": digest.rstrip(b"=").decode(), "code_challenge_method": "S256"}
 
 
-def _refusal(answer: Mapping[str, Any]) -> CloudlessError:
+def _refusal(answer: Mapping[str, object]) -> CloudlessError:
     """For an error of RFC 6749, section 5.2, or RFC 8628, section 3.5."""
     error, again = answer["error"], tickets.LOG_IN_AGAIN
     if error == "expired_token":

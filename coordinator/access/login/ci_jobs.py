@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import jwt
 
@@ -57,7 +57,7 @@ class CiJobs:
         if issuer not in self._providers:
             raise Unauthenticated(f"the issuer {quoted(issuer)} is not trusted", reason="IdTokenInvalid", remedy=remedy)
 
-        def validated(keys: list[dict[str, Any]]) -> dict[str, Any]:
+        def validated(keys: list[dict[str, object]]) -> dict[str, object]:
             now_ms = self._clock.now_ms()
             return id_tokens.validate(
                 token, keys, issuer=issuer, client_id=self._audience, nonce="", now_ms=now_ms, any_party=True
@@ -66,7 +66,7 @@ class CiJobs:
         return job_of(await id_tokens.with_keys_of(self._providers[issuer], validated), self._rules)
 
 
-def job_of(claims: Mapping[str, Any], rules: Mapping[str, CiRule]) -> Job:
+def job_of(claims: Mapping[str, object], rules: Mapping[str, CiRule]) -> Job:
     """The job has the roles of all matching rules, and the first of their names. Raises PermissionDenied (NoCiRule)."""
     rules = {name: rule for name, rule in rules.items() if rule.issuer == claims["iss"]}
     matching = sorted(

@@ -20,7 +20,7 @@ _RSA_BITS_MIN: Final = 2048
 
 def validate(
     token: object,
-    keys: Sequence[Mapping[str, Any]],
+    keys: Sequence[Mapping[str, object]],
     *,
     issuer: str,
     client_id: str,
@@ -50,7 +50,9 @@ def validate(
     return claims
 
 
-async def with_keys_of(provider: Provider, check: Callable[[list[dict[str, Any]]], dict[str, Any]]) -> dict[str, Any]:
+async def with_keys_of(
+    provider: Provider, check: Callable[[list[dict[str, object]]], dict[str, object]]
+) -> dict[str, Any]:
     """Runs `check` with the provider's keys, and again with fresh ones if it finds no signer among them."""
     keys = await provider.keys()
     try:
@@ -65,7 +67,7 @@ def is_same(given: object, secret: str) -> bool:
     return isinstance(given, str) and given.isascii() and hmac.compare_digest(given, secret)
 
 
-def _verified(token: Any, keys: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+def _verified(token: Any, keys: Sequence[Mapping[str, object]]) -> dict[str, object]:
     try:
         header = jwt.get_unverified_header(token)
     except (jwt.PyJWTError, ValueError, RecursionError):
@@ -88,7 +90,7 @@ def _verified(token: Any, keys: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     raise _invalid("no key that the provider publishes has signed it", reason=UNKNOWN_KEY)
 
 
-def _time_ms(claims: Mapping[str, Any], name: str) -> int:
+def _time_ms(claims: Mapping[str, object], name: str) -> int:
     seconds = claims.get(name)
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 <= seconds < 2**53:
         raise _invalid(f"its claim {name} is not a time")

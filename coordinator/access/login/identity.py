@@ -16,7 +16,7 @@ GROUPS_MAX: Final = 200  # most groups that a token stores
 _VERIFICATIONS: Final = ("email_verified", "xms_edov")  # Entra ID has only the second
 
 
-def actor_of(claims: Mapping[str, Any], config: OidcConfig) -> str:
+def actor_of(claims: Mapping[str, object], config: OidcConfig) -> str:
     """Raises Unauthenticated: UserClaimInvalid, EmailNotVerified."""
     name = _claim(claims, config.user_claim)
     if not isinstance(name, str) or not 0 < len(name) <= NAME_LENGTH_MAX or not name.isprintable():
@@ -42,7 +42,7 @@ def actor_of(claims: Mapping[str, Any], config: OidcConfig) -> str:
     return PREFIX + name
 
 
-def bindings_of(claims: Mapping[str, Any], config: OidcConfig, *, actor: str) -> tuple[RoleBinding, ...]:
+def bindings_of(claims: Mapping[str, object], config: OidcConfig, *, actor: str) -> tuple[RoleBinding, ...]:
     """The roles of all the user's groups. Raises PermissionDenied (NoMappedGroup)."""
     groups = _groups(claims, config)
     granted = {pair for group in config.roles.keys() & groups for pair in parse_roles(config.roles[group])}
@@ -57,13 +57,13 @@ def bindings_of(claims: Mapping[str, Any], config: OidcConfig, *, actor: str) ->
     return tuple(RoleBinding(Role(role), namespace) for role, namespace in sorted(granted))
 
 
-def groups_of(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ...]:
+def groups_of(claims: Mapping[str, object], config: OidcConfig) -> tuple[str, ...]:
     """The user's groups that a task can name. Above `GROUPS_MAX`, groups with roles are kept first."""
     groups = {group for group in _groups(claims, config) if len(group) <= NAME_LENGTH_MAX and group.isprintable()}
     return tuple(sorted(groups, key=lambda group: (group not in config.roles, group))[:GROUPS_MAX])
 
 
-def is_complete(claims: Mapping[str, Any], config: OidcConfig) -> bool:
+def is_complete(claims: Mapping[str, object], config: OidcConfig) -> bool:
     """Whether an ID token makes a request for UserInfo unnecessary."""
     if config.user_claim == "email" and _email_verified(claims) is None:
         return False
@@ -81,17 +81,17 @@ def completed(claims: Mapping[str, Any], user_info: Mapping[str, Any]) -> dict[s
     }
 
 
-def _email_verified(claims: Mapping[str, Any]) -> bool | None:
+def _email_verified(claims: Mapping[str, object]) -> bool | None:
     """None if the provider does not say. Cognito and Entra ID may send a string."""
     return next((str(claims[name]).lower() in ("true", "1") for name in _VERIFICATIONS if name in claims), None)
 
 
-def _groups(claims: Mapping[str, Any], config: OidcConfig) -> list[str]:
+def _groups(claims: Mapping[str, object], config: OidcConfig) -> list[str]:
     found = _claim(claims, config.groups_claim)
     return [group for group in (found if isinstance(found, list) else [found]) if isinstance(group, str)]
 
 
-def _claim(claims: Mapping[str, Any], name: str) -> Any:
+def _claim(claims: Mapping[str, object], name: str) -> object:
     """The claim of this name, or else the nested one of a path such as `realm_access.roles`."""
     if name in claims:
         return claims[name]

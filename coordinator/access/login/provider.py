@@ -109,13 +109,13 @@ class Provider:
             raise misconfigured("its UserInfo endpoint describes another user than the ID token")
         return claims
 
-    async def _post(self, url: str, form: Mapping[str, str], headers: Mapping[str, str]) -> dict[str, Any]:
+    async def _post(self, url: str, form: Mapping[str, str], headers: Mapping[str, str]) -> dict[str, object]:
         status, answer = await self._request("POST", url, form, headers)
         if status != 200 and "error" not in answer:
             raise misconfigured(f"{url} answered with status {status}")
         return answer
 
-    async def _get(self, url: str, headers: Mapping[str, str] | None = None) -> dict[str, Any]:
+    async def _get(self, url: str, headers: Mapping[str, str] | None = None) -> dict[str, object]:
         status, answer = await self._request("GET", url, None, headers or {})
         if status != 200:
             raise misconfigured(f"{url} answered with status {status}")
@@ -123,7 +123,7 @@ class Provider:
 
     async def _request(
         self, method: str, url: str, form: Mapping[str, str] | None, headers: Mapping[str, str]
-    ) -> tuple[int, dict[str, Any]]:
+    ) -> tuple[int, dict[str, object]]:
         import aiohttp  # slow to import, and most fabrics have no provider
 
         headers = {**headers, "Accept": "application/json", "Accept-Encoding": "identity"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
@@ -53,7 +53,7 @@ _POLICIES: Final = Collection.of(TABLE)
 
 
 class Policies(BaseHandlers):
-    async def PutPolicy(self, request: pb.PutPolicyRequest, context: Any) -> pb.PutPolicyResponse:
+    async def PutPolicy(self, request: pb.PutPolicyRequest, context: object) -> pb.PutPolicyResponse:
         metadata, spec = await read(request, _policy)
         key = (metadata.namespace, metadata.name)
         expected = expected_revision(request)
@@ -67,25 +67,25 @@ class Policies(BaseHandlers):
         stored = self._backend.state.table(Policy).get(key) or Policy(metadata, spec, revision=result.revision)
         return pb.PutPolicyResponse(policy=_to_proto(stored), changed=result.changed)
 
-    async def GetPolicy(self, request: pb.GetPolicyRequest, context: Any) -> pb.GetPolicyResponse:
+    async def GetPolicy(self, request: pb.GetPolicyRequest, context: object) -> pb.GetPolicyResponse:
         policy = _find(self._backend.state, request.namespace, required(request.name, "name"))
         return pb.GetPolicyResponse(policy=_to_proto(policy))
 
-    async def ListPolicies(self, request: pb.ListPoliciesRequest, context: Any) -> pb.ListPoliciesResponse:
+    async def ListPolicies(self, request: pb.ListPoliciesRequest, context: object) -> pb.ListPoliciesResponse:
         snapshot, query = self._backend.store.snapshot, listing.inline_query(current(), request, Role.VIEWER)
         page = listing.page(_POLICIES, snapshot, query, request, _to_proto)
         return pb.ListPoliciesResponse(
             policies=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
 
-    async def DeletePolicy(self, request: pb.DeletePolicyRequest, context: Any) -> pb.DeletePolicyResponse:
+    async def DeletePolicy(self, request: pb.DeletePolicyRequest, context: object) -> pb.DeletePolicyResponse:
         if not self._backend.remembers():  # on a retry, the first attempt has already deleted it
             _find(self._backend.state, request.namespace, required(request.name, "name"))
         expected = expected_revision(request)
         await self._backend.write(DeletePolicy(request.namespace, request.name, expected))
         return pb.DeletePolicyResponse()
 
-    async def TestPolicies(self, request: pb.TestPoliciesRequest, context: Any) -> pb.TestPoliciesResponse:
+    async def TestPolicies(self, request: pb.TestPoliciesRequest, context: object) -> pb.TestPoliciesResponse:
         for what, items in (("workloads", request.workloads), ("policies", request.policies)):
             if len(items) > TESTED_MAX:
                 raise InvalidArgument(f"{len(items)} {what} in one test; at most {TESTED_MAX}", reason="BatchTooLarge")

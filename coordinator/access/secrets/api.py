@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import secret_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
@@ -48,7 +48,7 @@ class Secrets:
         self._backend = backend
         self._envelope = Envelope.of(backend.keyring)
 
-    async def PutSecret(self, request: pb.PutSecretRequest, context: Any) -> pb.PutSecretResponse:
+    async def PutSecret(self, request: pb.PutSecretRequest, context: object) -> pb.PutSecretResponse:
         check_parts(request, _PARTS_MAX)
         wanted, data = _wanted(request, request.type), dict(request.data)
         metadata, _ = self._backend.merged("Secret", wanted.metadata, wanted.audiences)
@@ -70,7 +70,7 @@ class Secrets:
             removed_audiences=sorted(set(before.secret.audiences) - set(wanted.audiences)) if before else (),
         )
 
-    async def CreateSecret(self, request: pb.CreateSecretRequest, context: Any) -> pb.CreateSecretResponse:
+    async def CreateSecret(self, request: pb.CreateSecretRequest, context: object) -> pb.CreateSecretResponse:
         check_parts(request, _PARTS_MAX)
         wanted, data = _wanted(request, request.type or OPAQUE), dict(request.data)
         refuse_violations(self._violations(wanted, data, None))
@@ -79,7 +79,7 @@ class Secrets:
         result = await self._write(lambda state, envelope: proposals.create_secret(state, envelope, wanted, data))
         return pb.CreateSecretResponse(secret=_shown(self._backend.state, wanted, result))
 
-    async def UpdateSecret(self, request: pb.UpdateSecretRequest, context: Any) -> pb.UpdateSecretResponse:
+    async def UpdateSecret(self, request: pb.UpdateSecretRequest, context: object) -> pb.UpdateSecretResponse:
         check_parts(request, _PARTS_MAX)
         name, data = required(request.name, "name"), dict(request.data)
         expected = expected_revision(request)
@@ -104,7 +104,7 @@ class Secrets:
         secret = _to_proto(self._find(request.namespace, name).secret)
         return pb.UpdateSecretResponse(secret=secret, changed=result.changed)
 
-    async def RollbackSecret(self, request: pb.RollbackSecretRequest, context: Any) -> pb.RollbackSecretResponse:
+    async def RollbackSecret(self, request: pb.RollbackSecretRequest, context: object) -> pb.RollbackSecretResponse:
         name = required(request.name, "name")
 
         def roll_back(state: State, envelope: Envelope) -> PutSecret:
@@ -116,21 +116,21 @@ class Secrets:
         return pb.RollbackSecretResponse(secret=_to_proto(self._find(request.namespace, name).secret))
 
     async def ListSecretVersions(
-        self, request: pb.ListSecretVersionsRequest, context: Any
+        self, request: pb.ListSecretVersionsRequest, context: object
     ) -> pb.ListSecretVersionsResponse:
         record = self._find(request.namespace, required(request.name, "name"))
         return pb.ListSecretVersionsResponse(versions=[_to_proto(v.secret) for v in kept_versions(record)])
 
-    async def GetSecret(self, request: pb.GetSecretRequest, context: Any) -> pb.GetSecretResponse:
+    async def GetSecret(self, request: pb.GetSecretRequest, context: object) -> pb.GetSecretResponse:
         record = self._find(request.namespace, required(request.name, "name"))
         return pb.GetSecretResponse(secret=_to_proto(record.secret))
 
-    async def ListSecrets(self, request: pb.ListSecretsRequest, context: Any) -> pb.ListSecretsResponse:
+    async def ListSecrets(self, request: pb.ListSecretsRequest, context: object) -> pb.ListSecretsResponse:
         snapshot, query = self._backend.store.snapshot, listing.inline_query(current(), request, Role.OPERATOR)
         page = listing.page(_SECRETS, snapshot, query, request, lambda record: _to_proto(record.secret))
         return pb.ListSecretsResponse(secrets=page.items, next_page_token=page.next_page_token, revision=page.revision)
 
-    async def DeleteSecret(self, request: pb.DeleteSecretRequest, context: Any) -> pb.DeleteSecretResponse:
+    async def DeleteSecret(self, request: pb.DeleteSecretRequest, context: object) -> pb.DeleteSecretResponse:
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
         if not (is_dns_label(namespace) and is_dns_name(name)):
             raise _missing(namespace, name)

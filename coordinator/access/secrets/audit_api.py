@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import audit_pb2 as pb
 from cloudless.api.v1 import secret_pb2
@@ -15,7 +15,7 @@ from cloudless.coordinator.rpc.services.audit import page
 
 class SecretAuditLog(BaseHandlers):
     async def GetSecretAuditLog(
-        self, request: pb.GetSecretAuditLogRequest, context: Any
+        self, request: pb.GetSecretAuditLogRequest, context: object
     ) -> pb.GetSecretAuditLogResponse:
         wanted = Filter(
             (namespace_or_default(request.namespace),),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import structlog
 from prometheus_client import Counter
@@ -36,7 +36,7 @@ class Delivery:
         self._envelope = Envelope.of(backend.keyring)
 
     async def GetPullCredentials(
-        self, request: pb.GetPullCredentialsRequest, context: Any
+        self, request: pb.GetPullCredentialsRequest, context: object
     ) -> pb.GetPullCredentialsResponse:
         """Serves only secrets that a present or next replica of the calling node lists in `imagePullSecrets`. Raises
         PermissionDenied (SecretNotAssigned, SecretWrongAudience), NotFound (SecretMissing), FailedPrecondition
@@ -78,7 +78,7 @@ class Delivery:
         log.info("security.secrets_given", node=node, namespace=namespace, secrets=names)
         return answer
 
-    async def GetSecretData(self, request: pb.GetSecretDataRequest, context: Any) -> pb.GetSecretDataResponse:
+    async def GetSecretData(self, request: pb.GetSecretDataRequest, context: object) -> pb.GetSecretDataResponse:
         """Serves only a secret that a replica assigned to the calling node uses as a volume or in its environment.
         Raises as `GetPullCredentials` does."""
         node, namespace, name = current().caller.name, request.namespace, request.name
@@ -94,7 +94,7 @@ class Delivery:
         return pb.GetSecretDataResponse(data=values, version=secret.version, revision=secret.revision)
 
     async def GetSecretRevisions(
-        self, request: pb.GetSecretRevisionsRequest, context: Any
+        self, request: pb.GetSecretRevisionsRequest, context: object
     ) -> pb.GetSecretRevisionsResponse:
         """Needs a quorum, because a node erases its copies on this answer. Raises InvalidArgument."""
         if len(request.secrets) > offline_boot.USES_MAX:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 import structlog
 
@@ -37,7 +37,9 @@ log = structlog.get_logger(__name__)
 
 
 class MasterKey(BaseHandlers):
-    async def GetMasterKeyInfo(self, request: pb.GetMasterKeyInfoRequest, context: Any) -> pb.GetMasterKeyInfoResponse:
+    async def GetMasterKeyInfo(
+        self, request: pb.GetMasterKeyInfoRequest, context: object
+    ) -> pb.GetMasterKeyInfoResponse:
         backend = self._backend
         state, keys = backend.state, keys_of(backend.state)
         records = state.table(SecretRecord)
@@ -60,7 +62,7 @@ class MasterKey(BaseHandlers):
             notice=backend.keyring.notice,
         )
 
-    async def RotateMasterKey(self, request: pb.RotateMasterKeyRequest, context: Any) -> pb.RotateMasterKeyResponse:
+    async def RotateMasterKey(self, request: pb.RotateMasterKeyRequest, context: object) -> pb.RotateMasterKeyResponse:
         backend = self._backend
         if versions.schema_of_all(backend.state) < 15:
             # During an upgrade, older coordinators support only the single-entry command. No secret has a history then.
@@ -79,7 +81,9 @@ class MasterKey(BaseHandlers):
         secrets = len(state.table(SecretRecord))
         return pb.RotateMasterKeyResponse(master_key=master_key_of(state), secrets=secrets)
 
-    async def MigrateMasterKey(self, request: pb.MigrateMasterKeyRequest, context: Any) -> pb.MigrateMasterKeyResponse:
+    async def MigrateMasterKey(
+        self, request: pb.MigrateMasterKeyRequest, context: object
+    ) -> pb.MigrateMasterKeyResponse:
         begun = await migrate(self._backend, actor=current().caller.actor, delete_backups=request.delete_backups)
         return pb.MigrateMasterKeyResponse(begun=begun)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import secret_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -37,7 +37,7 @@ class AccessTokens:
         self._signer = _signer(backend)
 
     async def GenerateAccessToken(
-        self, request: pb.GenerateAccessTokenRequest, context: Any
+        self, request: pb.GenerateAccessTokenRequest, context: object
     ) -> pb.GenerateAccessTokenResponse:
         namespace, name = key = _key(request)
         audience, ttl_ms = required(request.audience, "audience"), request.ttl_ms or TTL_MS_DEFAULT
@@ -65,7 +65,9 @@ class AccessTokens:
             token=self._signer.sign(stored, namespace=namespace, secret=name), record=_to_proto(stored)
         )
 
-    async def ListAccessTokens(self, request: pb.ListAccessTokensRequest, context: Any) -> pb.ListAccessTokensResponse:
+    async def ListAccessTokens(
+        self, request: pb.ListAccessTokensRequest, context: object
+    ) -> pb.ListAccessTokensResponse:
         key, state, now_ms = _key(request), self._backend.state, self._backend.clock.now_ms()
         if key not in state.table(SecretRecord):
             raise NotFound(f"secret {key[0]}/{key[1]} does not exist", reason="SecretMissing")
@@ -73,7 +75,7 @@ class AccessTokens:
         return pb.ListAccessTokensResponse(tokens=[_to_proto(each) for each in tokens if each.expires_at_ms > now_ms])
 
     async def RevokeAccessToken(
-        self, request: pb.RevokeAccessTokenRequest, context: Any
+        self, request: pb.RevokeAccessTokenRequest, context: object
     ) -> pb.RevokeAccessTokenResponse:
         if bool(request.token_id) == request.all:
             raise InvalidArgument("exactly one of token_id and all is required", reason="FieldRequired")
@@ -85,12 +87,12 @@ class AccessTokens:
         return pb.RevokeAccessTokenResponse(changed=result.changed)
 
     async def ValidateAccessToken(
-        self, request: pb.ValidateAccessTokenRequest, context: Any
+        self, request: pb.ValidateAccessTokenRequest, context: object
     ) -> pb.ValidateAccessTokenResponse:
         token, _ = self._check(await self._bearer(request))
         return pb.ValidateAccessTokenResponse(record=_to_proto(token))
 
-    async def GetSecretValue(self, request: pb.GetSecretValueRequest, context: Any) -> pb.GetSecretValueResponse:
+    async def GetSecretValue(self, request: pb.GetSecretValueRequest, context: object) -> pb.GetSecretValueResponse:
         caller = await self._bearer(request)
         token, record = self._check(caller)
         data = self._values(record, request.key)  # first, so that a misspelt key costs no use

@@ -87,7 +87,7 @@ class AccessTokenSigner:
             )
         return principal
 
-    def _encode(self, payload: dict[str, Any], key: bytes) -> str:
+    def _encode(self, payload: dict[str, object], key: bytes) -> str:
         return jwt.encode(payload, jwt.Key.from_secret(key, _ALGORITHM), headers=_HEADERS)
 
     def _decode(self, text: str) -> Principal:

@@ -7,7 +7,7 @@ the role of its account, are read from the state at each use.
 from __future__ import annotations
 
 import hmac
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.coordinator.core.state import State
@@ -33,7 +33,7 @@ class ReplicaTokens:
         self._key = backend.signer.derive("service account tokens")
 
     async def IssueReplicaToken(
-        self, request: pb.IssueReplicaTokenRequest, context: Any
+        self, request: pb.IssueReplicaTokenRequest, context: object
     ) -> pb.IssueReplicaTokenResponse:
         backend, node = self._backend, current().caller.name
         state = backend.state

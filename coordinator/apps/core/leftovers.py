@@ -19,7 +19,7 @@ CONFIGURATION: Final = ("ConfigMap", "Secret", "ServiceAccount")
 _KEEP: Final = ("helm.sh/resource-policy", "keep")
 
 
-def is_kept(name: Name, record: Any) -> bool:
+def is_kept(name: Name, record: object) -> bool:
     """Whether only a user's explicit request removes the resource."""
     return name[0] in DATA or _KEEP in metadata_of(record).annotations.items()
 

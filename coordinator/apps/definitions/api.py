@@ -67,12 +67,12 @@ class Apps(KindHandlers[App, AppSpec]):
 
         return render
 
-    async def ApplyApp(self, request: pb.ApplyAppRequest, context: Any) -> pb.ApplyAppResponse:
+    async def ApplyApp(self, request: pb.ApplyAppRequest, context: object) -> pb.ApplyAppResponse:
         key = namespace_or_default(request.metadata.namespace), request.metadata.name
         fields = await self._change(key, lambda stage: Applying(stage, request).run(), dry_run=request.dry_run)
         return pb.ApplyAppResponse(**fields)
 
-    async def RollbackApp(self, request: pb.RollbackAppRequest, context: Any) -> pb.RollbackAppResponse:
+    async def RollbackApp(self, request: pb.RollbackAppRequest, context: object) -> pb.RollbackAppResponse:
         key = self.key(request)
 
         def roll_back(stage: Stage) -> Awaitable[Outcome]:
@@ -89,13 +89,13 @@ class Apps(KindHandlers[App, AppSpec]):
         return pb.RollbackAppResponse(**await self._change(key, roll_back, dry_run=request.dry_run))
 
     async def PullAppImages(
-        self, request: pb.PullAppImagesRequest, context: Any
+        self, request: pb.PullAppImagesRequest, context: object
     ) -> AsyncIterator[pb.PullAppImagesResponse]:
         async with aclosing(pull_app_images(self._backend, request)) as reports:
             async for each in reports:
                 yield each
 
-    async def GetAppContent(self, request: pb.GetAppContentRequest, context: Any) -> pb.GetAppContentResponse:
+    async def GetAppContent(self, request: pb.GetAppContentRequest, context: object) -> pb.GetAppContentResponse:
         state = self._backend.state
         app = self.find(state, request)
         revision = find_revision(app, request.number or app.current.number)

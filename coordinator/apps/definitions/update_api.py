@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import app_update_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -30,7 +30,7 @@ from cloudless.resources.app.updates import AppUpdateState
 
 
 class Updates(BaseHandlers):
-    async def UpdateApp(self, request: pb.UpdateAppRequest, context: Any) -> pb.UpdateAppResponse:
+    async def UpdateApp(self, request: pb.UpdateAppRequest, context: object) -> pb.UpdateAppResponse:
         before, caller, images = await self._read(request), current().caller, NodeImages(self._backend)
         if self._backend.remembers():
             latest = before.stored.updates[-1:]
@@ -60,7 +60,7 @@ class Updates(BaseHandlers):
         outside = volumes.unprotected(before.state, before.app, covered) if number else ()
         return pb.UpdateAppResponse(state=to_proto(stored, pb.AppUpdateState), number=number, unprotected=outside)
 
-    async def UndoAppUpdate(self, request: pb.UndoAppUpdateRequest, context: Any) -> pb.UndoAppUpdateResponse:
+    async def UndoAppUpdate(self, request: pb.UndoAppUpdateRequest, context: object) -> pb.UndoAppUpdateResponse:
         draft, actor = await self._read(request), current().caller.actor
         if number := starting.revision_to_undo(draft.state, draft.app):
             draft = await self._undo_revision(request, draft, number)
@@ -93,7 +93,7 @@ class Updates(BaseHandlers):
             _, state = await transact(self._backend, write, dry_run=False, alone=ALONE)
         return Draft(state, find_app(state, *key), index=before.index, deadlines=before.deadlines)
 
-    async def CancelAppUpdate(self, request: pb.CancelAppUpdateRequest, context: Any) -> pb.CancelAppUpdateResponse:
+    async def CancelAppUpdate(self, request: pb.CancelAppUpdateRequest, context: object) -> pb.CancelAppUpdateResponse:
         await self._read(request)
         draft = await self._write(request, lambda draft: advancing.cancel(draft, actor=current().caller.actor))
         return pb.CancelAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import exposure_pb2 as pb
@@ -69,7 +69,7 @@ class Exposures(AcmeHandlers):
         super().__init__(backend, check_directory)
         self._users = Users(Envelope.of(backend.keyring))
 
-    async def ListExposures(self, request: pb.ListExposuresRequest, context: Any) -> pb.ListExposuresResponse:
+    async def ListExposures(self, request: pb.ListExposuresRequest, context: object) -> pb.ListExposuresResponse:
         caller, state = current().caller, self._backend.state
         only = None if request.all_namespaces else namespace_or_default(request.namespace)
 
@@ -89,7 +89,7 @@ class Exposures(AcmeHandlers):
 
         return await work_pool.compute(caller.share, answer)
 
-    async def PutDomain(self, request: pb.PutDomainRequest, context: Any) -> pb.PutDomainResponse:
+    async def PutDomain(self, request: pb.PutDomainRequest, context: object) -> pb.PutDomainResponse:
         namespace = namespace_or_default(request.namespace)
         asked = _asked(request, has_provider=bool(self._backend.config.oidc.issuer))
 
@@ -129,7 +129,7 @@ class Exposures(AcmeHandlers):
         response.exposures.extend(listing.to_message(state, each) for each in routes)
         return response
 
-    async def DeleteDomain(self, request: pb.DeleteDomainRequest, context: Any) -> pb.DeleteDomainResponse:
+    async def DeleteDomain(self, request: pb.DeleteDomainRequest, context: object) -> pb.DeleteDomainResponse:
         namespace, host = namespace_or_default(request.namespace), resources.host_of(request.host)
 
         async def write(stage: Stage) -> None:
@@ -151,7 +151,7 @@ class Exposures(AcmeHandlers):
         await transact(self._backend, write, dry_run=False)
         return pb.DeleteDomainResponse()
 
-    async def CheckDomain(self, request: pb.CheckDomainRequest, context: Any) -> pb.CheckDomainResponse:
+    async def CheckDomain(self, request: pb.CheckDomainRequest, context: object) -> pb.CheckDomainResponse:
         namespace, host = namespace_or_default(request.namespace), resources.host_of(request.host)
         state = self._backend.state
         found = await _ways(state, namespace)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hmac
 import re
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import app_git_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -27,12 +27,14 @@ WEBHOOK_BYTES_MAX: Final = 60 * 1024  # a connection without a credential may se
 
 
 class AppGit(BaseHandlers):
-    async def SyncApp(self, request: pb.SyncAppRequest, context: Any) -> pb.SyncAppResponse:
+    async def SyncApp(self, request: pb.SyncAppRequest, context: object) -> pb.SyncAppResponse:
         key = _key(request)
         role = role_in(current().caller, key[0]) if request.take_over else ""
         return pb.SyncAppResponse(state=await self._request(RequestAppSync(*key, request.rebuild, role)))
 
-    async def ApproveAppCommit(self, request: pb.ApproveAppCommitRequest, context: Any) -> pb.ApproveAppCommitResponse:
+    async def ApproveAppCommit(
+        self, request: pb.ApproveAppCommitRequest, context: object
+    ) -> pb.ApproveAppCommitResponse:
         if not re.fullmatch("[0-9a-f]{7,64}", request.commit):
             raise InvalidArgument("commit must be 7 to 64 hexadecimal digits", reason="BadValue")
         command = RequestAppSync(*_key(request), approved=request.commit)
@@ -42,7 +44,7 @@ class AppGit(BaseHandlers):
         await self._backend.write(command)
         return to_proto(followed(find_app(self._backend.state, command.namespace, command.name))[1], pb.AppGitState)
 
-    async def NotifyAppPush(self, request: pb.NotifyAppPushRequest, context: Any) -> pb.NotifyAppPushResponse:
+    async def NotifyAppPush(self, request: pb.NotifyAppPushRequest, context: object) -> pb.NotifyAppPushResponse:
         """The follower polls once more after the gap, so a call within it is not lost."""
         app = self._backend.state.table(App).get((namespace_or_default(request.namespace), request.name))
         if app is None or not self._is_signed(app, request):

@@ -84,7 +84,7 @@ class Followers(BaseHandlers):
         note_for_audit(namespace=app.metadata.namespace, resource=f"app/{name}")
         return app
 
-    async def WaitForGitWork(self, request: pb.WaitForGitWorkRequest, context: Any) -> pb.WaitForGitWorkResponse:
+    async def WaitForGitWork(self, request: pb.WaitForGitWorkRequest, context: object) -> pb.WaitForGitWorkResponse:
         seen: State | None = None
         now_ms = self._backend.clock.now_ms()
         for _ in range(int(WAIT_S / _LOOK_S)):
@@ -97,7 +97,7 @@ class Followers(BaseHandlers):
             await asyncio.sleep(_LOOK_S)
         return response
 
-    async def GetGitSecrets(self, request: pb.GetGitSecretsRequest, context: Any) -> pb.GetGitSecretsResponse:
+    async def GetGitSecrets(self, request: pb.GetGitSecretsRequest, context: object) -> pb.GetGitSecretsResponse:
         app, response = self._app(self._backend.state, request.app), pb.GetGitSecretsResponse()
         namespace, (source, _) = app.metadata.namespace, followed(app)
         if source.credentials_secret:
@@ -110,7 +110,9 @@ class Followers(BaseHandlers):
             response.env = values[model.ENV]
         return response
 
-    async def GetGitDeployment(self, request: pb.GetGitDeploymentRequest, context: Any) -> pb.GetGitDeploymentResponse:
+    async def GetGitDeployment(
+        self, request: pb.GetGitDeploymentRequest, context: object
+    ) -> pb.GetGitDeploymentResponse:
         from cloudless.deploy import compose_apps  # the parser's packages are slow to import
         from cloudless.manifest.compose_model import ComposeModel
 
@@ -130,7 +132,7 @@ class Followers(BaseHandlers):
         )
 
     async def ReportGitProgress(
-        self, request: pb.ReportGitProgressRequest, context: Any
+        self, request: pb.ReportGitProgressRequest, context: object
     ) -> pb.ReportGitProgressResponse:
         def record(state: State) -> RecordAppGit:
             app = self._app(state, request.app)
@@ -143,12 +145,12 @@ class Followers(BaseHandlers):
             raise outdated()
         return pb.ReportGitProgressResponse(state=to_proto(git, app_git_pb2.AppGitState))
 
-    async def ApplyGitCommit(self, request: pb.ApplyGitCommitRequest, context: Any) -> pb.ApplyGitCommitResponse:
+    async def ApplyGitCommit(self, request: pb.ApplyGitCommitRequest, context: object) -> pb.ApplyGitCommitResponse:
         await self._backend.store.read_barrier()
         await CommitApplying(self._backend, self._app(self._backend.state, request.app), request).run()
         return pb.ApplyGitCommitResponse()
 
-    async def ImportBuiltImage(self, stream: BuiltImageStream, context: Any) -> None:
+    async def ImportBuiltImage(self, stream: BuiltImageStream, context: object) -> None:
         start, state = await start_message(stream, "ImportBuiltImage"), self._backend.state
         name, _, tag = start.reference.partition(":")
         app, node = self._app(state, name), state.nodes[current().caller.claims.node_id]

@@ -6,7 +6,7 @@ import contextlib
 import functools
 import secrets
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import offsite_pb2 as pb
@@ -107,7 +107,9 @@ def shortening(before: State, after: State) -> str:
 
 
 class Offsite(BaseHandlers):
-    async def PutOffsiteTarget(self, request: pb.PutOffsiteTargetRequest, context: Any) -> pb.PutOffsiteTargetResponse:
+    async def PutOffsiteTarget(
+        self, request: pb.PutOffsiteTargetRequest, context: object
+    ) -> pb.PutOffsiteTargetResponse:
         backend, target = self._backend, from_proto(request.target, OffsiteTarget)
         refuse_violations(violations(target))
         await backend.store.read_barrier()
@@ -155,13 +157,13 @@ class Offsite(BaseHandlers):
         ]
 
     async def DeleteOffsiteTarget(
-        self, request: pb.DeleteOffsiteTargetRequest, context: Any
+        self, request: pb.DeleteOffsiteTargetRequest, context: object
     ) -> pb.DeleteOffsiteTargetResponse:
         await self._backend.write(SetOffsiteTarget())
         return pb.DeleteOffsiteTargetResponse()
 
     async def ReadBackOffsiteTarget(
-        self, request: pb.ReadBackOffsiteTargetRequest, context: Any
+        self, request: pb.ReadBackOffsiteTargetRequest, context: object
     ) -> pb.ReadBackOffsiteTargetResponse:
         await self._backend.store.read_barrier()
         if (protection := protection_of(self._backend.state)).offsite is not None:
@@ -172,7 +174,9 @@ class Offsite(BaseHandlers):
             await read_back_now(self._backend)
         return pb.ReadBackOffsiteTargetResponse()
 
-    async def GetOffsiteStatus(self, request: pb.GetOffsiteStatusRequest, context: Any) -> pb.GetOffsiteStatusResponse:
+    async def GetOffsiteStatus(
+        self, request: pb.GetOffsiteStatusRequest, context: object
+    ) -> pb.GetOffsiteStatusResponse:
         state = self._backend.state
         if (target := protection_of(state).offsite) is None:
             return self._suspension(state)

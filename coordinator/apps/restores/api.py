@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Any, Final
+from typing import Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import app_update_pb2
@@ -43,7 +43,7 @@ _READ_BACK_S: Final = 20
 
 class RestorePoints(BaseHandlers):
     async def ListRestorePoints(
-        self, request: pb.ListRestorePointsRequest, context: Any
+        self, request: pb.ListRestorePointsRequest, context: object
     ) -> pb.ListRestorePointsResponse:
         state = self._backend.state
         app = _app_of(state, request)
@@ -52,7 +52,7 @@ class RestorePoints(BaseHandlers):
         )
         return pb.ListRestorePointsResponse(points=points)
 
-    async def RestoreApp(self, request: pb.RestoreAppRequest, context: Any) -> pb.RestoreAppResponse:
+    async def RestoreApp(self, request: pb.RestoreAppRequest, context: object) -> pb.RestoreAppResponse:
         response, actor = pb.RestoreAppResponse(), current().caller.actor
         if not self._backend.remembers():
             await self._read_back(request)

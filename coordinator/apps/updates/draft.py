@@ -99,13 +99,13 @@ class Draft:
     def change(self, **fields: Any) -> None:
         self.stored = replace(self.stored, updates=(*self.stored.updates[:-1], replace(self.update, **fields)))
 
-    def change_volume(self, name: str, **fields: Any) -> None:
+    def change_volume(self, name: str, **fields: object) -> None:
         self.change(volumes=tuple(replace(v, **fields) if v.name == name else v for v in self.update.volumes))
 
     def wait(self, message: str) -> None:
         self.change(message=message[:TEXT_MAX])
 
-    def enter(self, phase: AppUpdatePhase, **fields: Any) -> None:
+    def enter(self, phase: AppUpdatePhase, **fields: object) -> None:
         self.change(**{"phase": phase, "phase_since_ms": self.deadlines.now_ms, "message": "", **fields})
 
     def end(self, phase: AppUpdatePhase, result: str) -> None:

@@ -10,7 +10,7 @@ refused: it begins the preparation again.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX
@@ -148,7 +148,7 @@ class Preparing:
     def _fail(self, obstacle: Obstacle) -> list[Command]:
         return self._change(reason=obstacle.reason[:63], message=obstacle.message[:TEXT_MAX])
 
-    def _change(self, **fields: Any) -> list[Command]:
+    def _change(self, **fields: object) -> list[Command]:
         after = replace(self._stored, **fields)
         return [] if after == self._stored else [self._advance(after)]
 

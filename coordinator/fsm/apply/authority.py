@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.coordinator.access.core.certificates import record
 from cloudless.coordinator.core.authority import (
@@ -80,7 +80,7 @@ def _expect(t: Transition, step: int, *phases: str) -> Authority:
     return authority
 
 
-def _enter(t: Transition, phase: str, **changes: Any) -> None:
+def _enter(t: Transition, phase: str, **changes: object) -> None:
     before = authority_of(t.state)
     after = replace(before, phase=phase, step=before.step + 1, changed_at_ms=t.now_ms, acknowledged=(), **changes)
     t.put(AUTHORITY, after)

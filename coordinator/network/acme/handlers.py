@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 from cryptography import x509
@@ -32,7 +32,7 @@ class AcmeHandlers:
     def __init__(self, backend: Backend, check_directory: Callable[[AcmeChoice, Clock], None]) -> None:
         self._backend, self._check_directory = backend, check_directory
 
-    async def GetAcme(self, request: pb.GetAcmeRequest, context: Any) -> pb.GetAcmeResponse:
+    async def GetAcme(self, request: pb.GetAcmeRequest, context: object) -> pb.GetAcmeResponse:
         settings, state = self._backend.config.acme, self._backend.state
         choice = chosen(settings, state)
         if not choice.config.directory_url:
@@ -46,7 +46,7 @@ class AcmeHandlers:
             has_own_root=bool(choice.ca_pem) or settings.ca_file != Path(),
         )
 
-    async def PutAcme(self, request: pb.PutAcmeRequest, context: Any) -> pb.PutAcmeResponse:
+    async def PutAcme(self, request: pb.PutAcmeRequest, context: object) -> pb.PutAcmeResponse:
         settings, before = self._backend.config.acme, agreement_of(self._backend.state)
         if settings.directory_url:
             if _is_satisfied_by(request, settings.directory_url) and settings.agree_to_terms:
@@ -74,7 +74,7 @@ class AcmeHandlers:
         stored = (each.stored for each in self._backend.state.table(HostCertificate).values())
         return bool(directory) and any(each is not None and each.source == directory for each in stored)
 
-    async def DeleteAcme(self, request: pb.DeleteAcmeRequest, context: Any) -> pb.DeleteAcmeResponse:
+    async def DeleteAcme(self, request: pb.DeleteAcmeRequest, context: object) -> pb.DeleteAcmeResponse:
         if directory := self._backend.config.acme.directory_url:
             raise _settings_win(directory)
         return pb.DeleteAcmeResponse(changed=(await self._backend.write(SetAcmeAgreement())).changed)

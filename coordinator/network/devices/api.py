@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from ipaddress import IPv4Network, collapse_addresses
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import access_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -29,7 +29,7 @@ TTL_MS_MAX: Final = 3650 * 24 * 3_600_000
 
 
 class AccessDevices(BaseHandlers):
-    async def AddAccessDevice(self, request: pb.AddAccessDeviceRequest, context: Any) -> pb.AddAccessDeviceResponse:
+    async def AddAccessDevice(self, request: pb.AddAccessDeviceRequest, context: object) -> pb.AddAccessDeviceResponse:
         backend, plan = self._backend, self._backend.config.network
         refuse_violations(_violations(request))
         wanted = rights.granted(backend.state, current().caller, request, now_ms=backend.clock.now_ms())
@@ -49,7 +49,7 @@ class AccessDevices(BaseHandlers):
         )
 
     async def ListAccessDevices(
-        self, request: pb.ListAccessDevicesRequest, context: Any
+        self, request: pb.ListAccessDevicesRequest, context: object
     ) -> pb.ListAccessDevicesResponse:
         state, caller, now_ms = self._backend.state, current().caller, self._backend.clock.now_ms()
         response = pb.ListAccessDevicesResponse(knows_apps=True)
@@ -63,7 +63,7 @@ class AccessDevices(BaseHandlers):
         return response
 
     async def RevokeAccessDevice(
-        self, request: pb.RevokeAccessDeviceRequest, context: Any
+        self, request: pb.RevokeAccessDeviceRequest, context: object
     ) -> pb.RevokeAccessDeviceResponse:
         caller = current().caller
         device = find(self._backend.state, owner=request.owner or caller.actor, name=required(request.name, "name"))

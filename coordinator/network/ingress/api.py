@@ -6,7 +6,7 @@ import contextvars
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import repeat
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from google.protobuf.message import Message
 
@@ -106,7 +106,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
             # Not in `apply`, whose texts are part of the replicated state.
             raise AlreadyExists(error.message, reason=error.reason, remedy=f"{error.remedy}. {_SHARING}") from None
 
-    async def ApplyIngresses(self, request: ingress_pb2.ApplyIngressesRequest, context: Any) -> Message:
+    async def ApplyIngresses(self, request: ingress_pb2.ApplyIngressesRequest, context: object) -> Message:
         namespace = namespace_or_default(request.namespace)
         if len(request.ingresses) > _BATCH_MAX:
             raise InvalidArgument(f"a call takes at most {_BATCH_MAX} ingresses", reason="TooManyIngresses")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import site_pb2 as pb
 from cloudless.coordinator.access.api_tokens.state import SITE, ApiToken, CreateApiToken, RevokeApiToken
@@ -68,7 +68,7 @@ def _flow(origin: str) -> str:
 
 
 class Sites(Logins):
-    async def StartSiteLogin(self, request: pb.StartSiteLoginRequest, context: Any) -> pb.StartSiteLoginResponse:
+    async def StartSiteLogin(self, request: pb.StartSiteLoginRequest, context: object) -> pb.StartSiteLoginResponse:
         backend, origin = self._backend, request.origin
         require_ingress_node(backend.state)
         ingress = audiences.ingress_of(backend.state, request.ingress, origin=origin)
@@ -96,7 +96,7 @@ class Sites(Logins):
             login=ticket, authorization_url=url, state=login["state"], expires_in_ms=LOGIN_MS
         )
 
-    async def FinishSiteLogin(self, request: pb.FinishSiteLoginRequest, context: Any) -> pb.FinishSiteLoginResponse:
+    async def FinishSiteLogin(self, request: pb.FinishSiteLoginRequest, context: object) -> pb.FinishSiteLoginResponse:
         backend, origin = self._backend, request.origin
         require_ingress_node(backend.state)
         with self._limit.call(_source(request.client)):
@@ -114,7 +114,9 @@ class Sites(Logins):
             session = await self._begin(token, ingress, origin, ttl_ms)
         return pb.FinishSiteLoginResponse(session=session, target=target, expires_in_ms=ttl_ms)
 
-    async def CheckSiteSession(self, request: pb.CheckSiteSessionRequest, context: Any) -> pb.CheckSiteSessionResponse:
+    async def CheckSiteSession(
+        self, request: pb.CheckSiteSessionRequest, context: object
+    ) -> pb.CheckSiteSessionResponse:
         if (token := self._session(request.session, origin=request.origin)) is None:
             return pb.CheckSiteSessionResponse()
         ingress = audiences.ingress_of(self._backend.state, request.ingress, origin=request.origin)
@@ -127,7 +129,7 @@ class Sites(Logins):
             groups=sorted(token.groups, key=lambda group: (group not in named, group)),
         )
 
-    async def EndSiteSession(self, request: pb.EndSiteSessionRequest, context: Any) -> pb.EndSiteSessionResponse:
+    async def EndSiteSession(self, request: pb.EndSiteSessionRequest, context: object) -> pb.EndSiteSessionResponse:
         if (token := self._session(request.session, origin=request.origin)) is not None:
             note_for_audit(actor=token.owner, resource=f"apitoken/{token.id}")
             await self._backend.write(RevokeApiToken(token.id))

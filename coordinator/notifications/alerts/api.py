@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import alert_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -31,7 +31,7 @@ _TEXT_MAX: Final = {"name": 253, "reason": 63, "comment": 200}
 
 
 class Alerts(BaseHandlers):
-    async def GetAlertStatus(self, request: pb.GetAlertStatusRequest, context: Any) -> pb.GetAlertStatusResponse:
+    async def GetAlertStatus(self, request: pb.GetAlertStatusRequest, context: object) -> pb.GetAlertStatusResponse:
         state = self._backend.state
         deliveries = sorted(state.table(ChannelDelivery).values(), key=lambda each: each.channel)
         return pb.GetAlertStatusResponse(
@@ -40,7 +40,7 @@ class Alerts(BaseHandlers):
             silences=[to_proto(each, pb.Silence) for each in silences_of(state, self._backend.clock.now_ms())],
         )
 
-    async def CreateSilence(self, request: pb.CreateSilenceRequest, context: Any) -> pb.CreateSilenceResponse:
+    async def CreateSilence(self, request: pb.CreateSilenceRequest, context: object) -> pb.CreateSilenceResponse:
         refuse_violations(_violations(request))
         if request.kind == "node" and request.name and not self._backend.remembers():
             listing.exact(NODES, self._backend.state, request.name)
@@ -58,7 +58,7 @@ class Alerts(BaseHandlers):
         stored = self._backend.state.table(Silence).get(("", silence.id))
         return pb.CreateSilenceResponse(silence=to_proto(stored or silence, pb.Silence))
 
-    async def DeleteSilence(self, request: pb.DeleteSilenceRequest, context: Any) -> pb.DeleteSilenceResponse:
+    async def DeleteSilence(self, request: pb.DeleteSilenceRequest, context: object) -> pb.DeleteSilenceResponse:
         await self._backend.write(RemoveSilence(required(request.id, "id")[: _TEXT_MAX["reason"]]))
         return pb.DeleteSilenceResponse()
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import notification_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
@@ -42,7 +42,7 @@ class Channels:
         self._sender = Sender(backend)
 
     async def PutNotificationChannel(
-        self, request: pb.PutNotificationChannelRequest, context: Any
+        self, request: pb.PutNotificationChannelRequest, context: object
     ) -> pb.PutNotificationChannelResponse:
         check_parts(request, _PARTS_MAX)
         name, url, spec = request.name, request.url.strip(), from_proto(request.spec, NotificationChannelSpec)
@@ -91,19 +91,19 @@ class Channels:
             return None
 
     async def ListNotificationChannels(
-        self, request: pb.ListNotificationChannelsRequest, context: Any
+        self, request: pb.ListNotificationChannelsRequest, context: object
     ) -> pb.ListNotificationChannelsResponse:
         channels = channels_of(self._backend.state)
         return pb.ListNotificationChannelsResponse(channels=[to_proto(c, pb.NotificationChannel) for c in channels])
 
     async def DeleteNotificationChannel(
-        self, request: pb.DeleteNotificationChannelRequest, context: Any
+        self, request: pb.DeleteNotificationChannelRequest, context: object
     ) -> pb.DeleteNotificationChannelResponse:
         await self._backend.write(commands.DeleteNotificationChannel(_checked(request.name)))
         return pb.DeleteNotificationChannelResponse()
 
     async def TestNotificationChannel(
-        self, request: pb.TestNotificationChannelRequest, context: Any
+        self, request: pb.TestNotificationChannelRequest, context: object
     ) -> pb.TestNotificationChannelResponse:
         if (channel := find_channel(self._backend.state, _checked(request.name))) is None:
             raise no_channel(request.name)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 from urllib.parse import quote
 
 from cloudless.coordinator.notifications.core.alert import Alert
@@ -93,7 +93,7 @@ def _page(alert: Alert) -> str:
     return _PAGES.get(kind, _ALL_PROBLEMS).format(namespace=quote(alert.namespace), name=quote(name, safe=""))
 
 
-def _data(alert: Alert, resolved: bool) -> dict[str, Any]:
+def _data(alert: Alert, resolved: bool) -> dict[str, object]:
     same = ("id", "severity", "kind", "namespace", "name", "reason", "cause", "app", "outage")
     return {name: getattr(alert, name) for name in same} | {
         "nextStep": alert.next_step,

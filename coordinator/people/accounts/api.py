@@ -40,20 +40,20 @@ INVITATION_TTL_MS_MAX: Final = 30 * _DAY_MS
 
 
 class People(second_factors.SecondFactors):
-    async def ListPeople(self, request: pb.ListPeopleRequest, context: Any) -> pb.ListPeopleResponse:
+    async def ListPeople(self, request: pb.ListPeopleRequest, context: object) -> pb.ListPeopleResponse:
         directory = self._directory()
         people = map(directory.person, directory.actors())
         url, is_enforced = console_url(self._backend), is_required(self._backend.state)
         return pb.ListPeopleResponse(people=people, console_url=url, second_factor_required=is_enforced)
 
-    async def GetProfile(self, request: pb.GetProfileRequest, context: Any) -> pb.GetProfileResponse:
+    async def GetProfile(self, request: pb.GetProfileRequest, context: object) -> pb.GetProfileResponse:
         caller = current().caller
         if not (caller.in_person or caller.actor.startswith(PROVIDED)):
             return pb.GetProfileResponse()  # a script's token sees nothing of its creator
         command = links.login_command(self._backend, caller.name) if caller.in_person else ""
         return pb.GetProfileResponse(person=self._directory().person(caller.actor), login_command=command)
 
-    async def InvitePerson(self, request: pb.InvitePersonRequest, context: Any) -> pb.InvitePersonResponse:
+    async def InvitePerson(self, request: pb.InvitePersonRequest, context: object) -> pb.InvitePersonResponse:
         backend = self._backend
         user = User(request.name, tuple(from_proto(binding, RoleBinding) for binding in request.bindings))
         refuse_violations(_violations(user, request.ttl_ms))
@@ -85,10 +85,10 @@ class People(second_factors.SecondFactors):
         await backend.write(PutPassword(caller.actor, hashed, session_id=caller.token_id, made_with=made_with))
         return pb.SetPasswordResponse()
 
-    async def RemovePerson(self, request: pb.RemovePersonRequest, context: Any) -> pb.RemovePersonResponse:
+    async def RemovePerson(self, request: pb.RemovePersonRequest, context: object) -> pb.RemovePersonResponse:
         return await remove(self._backend, required(request.name, "name"), dry_run=request.dry_run)
 
-    async def ReadmitPerson(self, request: pb.ReadmitPersonRequest, context: Any) -> pb.ReadmitPersonResponse:
+    async def ReadmitPerson(self, request: pb.ReadmitPersonRequest, context: object) -> pb.ReadmitPersonResponse:
         await self._backend.store.read_barrier()
         actor = removal.actor_named(self._directory(), required(request.name, "name"))
         if actor.startswith(OWN):
@@ -102,7 +102,7 @@ class People(second_factors.SecondFactors):
         return pb.ReadmitPersonResponse()
 
     async def AuthorizeSiteLogin(
-        self, request: pb.AuthorizeSiteLoginRequest, context: Any
+        self, request: pb.AuthorizeSiteLoginRequest, context: object
     ) -> pb.AuthorizeSiteLoginResponse:
         url = site_codes.authorize(self._backend, request.site_request, current().caller)
         return pb.AuthorizeSiteLoginResponse(redirect_url=url)
@@ -126,7 +126,9 @@ async def remove(backend: Backend, name: str, *, dry_run: bool = False) -> pb.Re
 
 
 class Revocations(BaseHandlers):
-    async def RevokeUser(self, request: control_pb2.RevokeUserRequest, context: Any) -> control_pb2.RevokeUserResponse:
+    async def RevokeUser(
+        self, request: control_pb2.RevokeUserRequest, context: object
+    ) -> control_pb2.RevokeUserResponse:
         if not required(request.name, "name").startswith(PROVIDED):
             refuse_violations(validate_name(request.name, "name"))
         await remove(self._backend, request.name if "/" in request.name else OWN + request.name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import people_pb2 as pb
 from cloudless.coordinator.access.core.accounts import folded
@@ -24,14 +24,16 @@ IDS_MAX: Final = 200
 
 
 class Credentials(BaseHandlers):
-    async def ListCredentials(self, request: pb.ListCredentialsRequest, context: Any) -> pb.ListCredentialsResponse:
+    async def ListCredentials(self, request: pb.ListCredentialsRequest, context: object) -> pb.ListCredentialsResponse:
         actor = "" if request.all_users else self._actor(request.name)
         _check_may_manage(current().caller, actor)
         every = credentials.inventory(self._with_sightings(), self._backend.clock.now_ms())
         own = (each for each in every if not actor or folded(each.owner) == folded(actor))
         return pb.ListCredentialsResponse(credentials=map(self._to_proto, own))
 
-    async def RevokeCredential(self, request: pb.RevokeCredentialRequest, context: Any) -> pb.RevokeCredentialResponse:
+    async def RevokeCredential(
+        self, request: pb.RevokeCredentialRequest, context: object
+    ) -> pb.RevokeCredentialResponse:
         backend, caller = self._backend, current().caller
         if not (request.ids or request.others) or (request.name and not request.others):
             raise InvalidArgument("name the credentials, or ask for all others of a user", reason="FieldRequired")

@@ -60,7 +60,7 @@ class SecondFactors(BaseHandlers):
         return pb.DisableSecondFactorResponse()
 
     async def ResetSecondFactor(
-        self, request: pb.ResetSecondFactorRequest, context: Any
+        self, request: pb.ResetSecondFactorRequest, context: object
     ) -> pb.ResetSecondFactorResponse:
         backend, caller, name = self._backend, current().caller, required(request.name, "name").removeprefix(OWN)
         await backend.store.read_barrier()
@@ -74,7 +74,7 @@ class SecondFactors(BaseHandlers):
         return pb.ResetSecondFactorResponse()
 
     async def RequireSecondFactor(
-        self, request: pb.RequireSecondFactorRequest, context: Any
+        self, request: pb.RequireSecondFactorRequest, context: object
     ) -> pb.RequireSecondFactorResponse:
         backend, caller, response = self._backend, current().caller, pb.RequireSecondFactorResponse()
         await backend.store.read_barrier()

@@ -26,7 +26,7 @@ from cloudless.coordinator.raft.link import (
 from cloudless.coordinator.wal.record import LogEntry
 
 
-def no_codec(*_: Any) -> Any:
+def no_codec(*_: object) -> object:
     """Stands in for the C functions, which return None to fall back to protobuf."""
     return None
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import recovery_copy_pb2 as pb
 from cloudless.api.v1.convert import from_proto
@@ -16,7 +16,7 @@ from cloudless.errors import InvalidArgument
 
 
 class RecoveryKeys(BaseHandlers):
-    async def PutRecoveryKey(self, request: pb.PutRecoveryKeyRequest, context: Any) -> pb.PutRecoveryKeyResponse:
+    async def PutRecoveryKey(self, request: pb.PutRecoveryKeyRequest, context: object) -> pb.PutRecoveryKeyResponse:
         key = from_proto(request.key, SealingKey)
         if not _usable(key):
             raise InvalidArgument(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import release_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -31,13 +31,13 @@ class Releases:
         self._backend = backend
         self._uploading = asyncio.Lock()
 
-    async def ListReleases(self, request: pb.ListReleasesRequest, context: Any) -> pb.ListReleasesResponse:
+    async def ListReleases(self, request: pb.ListReleasesRequest, context: object) -> pb.ListReleasesResponse:
         state = self._backend.state
         releases, current = (to_proto(each, pb.Release) for each in catalog.listed(state)), catalog.current(state)
         lost = await asyncio.to_thread(lost_releases, state, self._backend.config.id, self._backend.releases.missing)
         return pb.ListReleasesResponse(releases=releases, current=current.id if current else "", lost=lost)
 
-    async def UploadRelease(self, stream: UploadStream, context: Any) -> None:
+    async def UploadRelease(self, stream: UploadStream, context: object) -> None:
         backend, start = self._backend, await start_message(stream, "UploadRelease")
         release = await asyncio.to_thread(admit, root=start.root, targets=start.targets)
         refuse_other(backend.state.table(Release).get(("", release.id)), release)
@@ -66,12 +66,14 @@ class Releases:
             await files.write(release, file, offset, pieces)
 
     async def DownloadRelease(
-        self, request: pb.DownloadReleaseRequest, context: Any
+        self, request: pb.DownloadReleaseRequest, context: object
     ) -> AsyncIterator[pb.DownloadReleaseResponse]:
         async for data in self._read(request):
             yield pb.DownloadReleaseResponse(data=data)
 
-    async def CopyRelease(self, request: pb.CopyReleaseRequest, context: Any) -> AsyncIterator[pb.CopyReleaseResponse]:
+    async def CopyRelease(
+        self, request: pb.CopyReleaseRequest, context: object
+    ) -> AsyncIterator[pb.CopyReleaseResponse]:
         async for data in self._read(request):
             yield pb.CopyReleaseResponse(data=data)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import upgrade_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -32,7 +32,7 @@ class Upgrades:
     def __init__(self, backend: Backend) -> None:
         self._backend, self._observer = backend, observer_of(backend)
 
-    async def PlanUpgrade(self, request: pb.PlanUpgradeRequest, context: Any) -> pb.PlanUpgradeResponse:
+    async def PlanUpgrade(self, request: pb.PlanUpgradeRequest, context: object) -> pb.PlanUpgradeResponse:
         state = self._backend.state
         if refusal := versions.refusal(AdvanceUpgrade(), state, needed=catalog.SCHEMA):
             raise refusal
@@ -46,16 +46,16 @@ class Upgrades:
         status = _status(starting.start(facts, release, request.skip))
         return pb.PlanUpgradeResponse(status=status, attaches=last is not None and last.in_progress)
 
-    async def StartUpgrade(self, request: pb.StartUpgradeRequest, context: Any) -> pb.StartUpgradeResponse:
+    async def StartUpgrade(self, request: pb.StartUpgradeRequest, context: object) -> pb.StartUpgradeResponse:
         name = required(request.release, "release")
         status = await self._write(lambda facts: starting.start(facts, catalog.find(facts.state, name), request.skip))
         return pb.StartUpgradeResponse(status=status)
 
-    async def CancelUpgrade(self, request: pb.CancelUpgradeRequest, context: Any) -> pb.CancelUpgradeResponse:
+    async def CancelUpgrade(self, request: pb.CancelUpgradeRequest, context: object) -> pb.CancelUpgradeResponse:
         status = await self._write(lambda facts: starting.cancel(facts, actor=current().caller.actor))
         return pb.CancelUpgradeResponse(status=status)
 
-    async def GetUpgrade(self, request: pb.GetUpgradeRequest, context: Any) -> pb.GetUpgradeResponse:
+    async def GetUpgrade(self, request: pb.GetUpgradeRequest, context: object) -> pb.GetUpgradeResponse:
         state, status = self._backend.state, None
         if (upgrade := upgrade_of(state)) is not None and request.omit_machines:
             status = pb.UpgradeStatus(upgrade=to_proto(upgrade, pb.Upgrade))

@@ -28,7 +28,7 @@ def limit_s(context: Any) -> float:
     return min(max(context.time_remaining() or 0, STALL_S), TOTAL_S)
 
 
-async def read_request(context: Any) -> Any:
+async def read_request(context: Any) -> object:
     """The only request of a call that began at its headers. Raises DeadlineExceeded, InvalidArgument."""
     within_s = limit_s(context)
     try:

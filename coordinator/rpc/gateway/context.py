@@ -24,7 +24,7 @@ async def _no_head() -> None:
     pass
 
 
-async def _no_stream(_: Any) -> None:
+async def _no_stream(_: object) -> None:
     raise AssertionError("use `inner_calls.stream` for a streaming RPC")
 
 
@@ -41,7 +41,7 @@ class HttpContext:
         metadata: Mapping[str, str],
         peer: str,
         begin: Callable[[], Awaitable[None]] = _no_head,
-        write: Callable[[Any], Awaitable[None]] = _no_stream,
+        write: Callable[[object], Awaitable[None]] = _no_stream,
     ) -> None:
         self._certificate = certificate
         self._metadata = metadata
@@ -72,7 +72,7 @@ class HttpContext:
     def time_remaining(self) -> float | None:
         return None
 
-    async def send_initial_metadata(self, _metadata: Any) -> None:
+    async def send_initial_metadata(self, _metadata: object) -> None:
         await self._begin()
 
     def set_code(self, code: grpc.StatusCode) -> None:

@@ -142,7 +142,7 @@ class Exchange:
         return self._context.another(metadata)
 
 
-def _object(body: bytes) -> dict[str, Any]:
+def _object(body: bytes) -> dict[str, object]:
     try:
         tree = bounded_json.loads(body) if body.strip() else None
         bounded_json.dumps(_STRICT, tree).encode()  # no message can hold NaN or a lone surrogate

@@ -14,7 +14,7 @@ from cloudless.errors import Internal, from_code
 from cloudless.request_size import check_request_size
 
 
-async def call(pipeline: Pipeline, path: str, request: Any, context: HttpContext) -> Any:
+async def call(pipeline: Pipeline, path: str, request: Any, context: HttpContext) -> object:
     """The response of the RPC with this gRPC path. Raises its error. `request` is a message, or an asynchronous
     iterator if the client streams. `context` serves one call."""
     if isinstance(request, AsyncIterator):
@@ -31,7 +31,7 @@ async def call(pipeline: Pipeline, path: str, request: Any, context: HttpContext
     return response
 
 
-async def stream(pipeline: Pipeline, path: str, request: Any, context: HttpContext) -> AsyncGenerator[Any, None]:
+async def stream(pipeline: Pipeline, path: str, request: object, context: HttpContext) -> AsyncGenerator[object, None]:
     """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
     responses: asyncio.Queue[Any] = asyncio.Queue(1)
     context.write = responses.put

@@ -234,7 +234,7 @@ class ServerCall(msgspec.Struct, eq=False):
         if not self._running:  # a task that is cancelled before it starts never runs
             self._end()
 
-    async def _serve(self, request: Any) -> None:
+    async def _serve(self, request: object) -> None:
         self._running = True
         method = self._method
         try:

@@ -66,7 +66,7 @@ class Auditing:
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         declared = self._methods.get(method.name, _UNKNOWN)
 
-        async def denials(call: Call, request: Any) -> Any:
+        async def denials(call: Call, request: object) -> object:
             try:
                 return await proceed(call, request)
             except CloudlessError as error:
@@ -74,7 +74,7 @@ class Auditing:
                     self._unsuccessful(call, declared, _subject(call, declared, request), error)
                 raise
 
-        async def calls(call: Call, request: Any) -> Any:
+        async def calls(call: Call, request: object) -> object:
             call.audit = audited = _CallAudit(self, declared)
             try:
                 response = await proceed(call, request)
@@ -93,7 +93,7 @@ class Auditing:
     def authorized(self, method: Signature, proceed: Proceed) -> Proceed:
         declared = self._methods.get(method.name, _UNKNOWN)
 
-        def unary(call: Call, request: Message) -> Awaitable[Any]:
+        def unary(call: Call, request: Message) -> Awaitable[object]:
             call.request = request
             if declared.audit is Audit.SECRET and call.caller.kind != NODE and self._recorder.stalled:
                 raise Unavailable(
@@ -115,7 +115,7 @@ class Auditing:
 
         return proceed if declared.audit is Audit.DENIALS else stream if method.streaming else unary
 
-    def denied_early(self, context: Any, error: CloudlessError) -> None:
+    def denied_early(self, context: object, error: CloudlessError) -> None:
         """Records the denial of an HTTP request that never reached the pipeline."""
         if _outcome(error) == DENIED:
             self._unsuccessful(Call("", context, False, False, {}), _UNKNOWN, _NO_SUBJECT, error)
@@ -200,7 +200,7 @@ class _CallAudit:
         self.repeated = False
 
 
-def carried(command: Any, request_id: str, actor: str) -> AuditRecord | None:
+def carried(command: object, request_id: str, actor: str) -> AuditRecord | None:
     """The record for the entry of a command that the current call proposes; None outside an audited call. A stream is
     already recorded."""
     call = current_or_none()
@@ -217,7 +217,7 @@ def record_refusal(command: PutWorkload, error: CloudlessError) -> None:
         call.audit.auditing.failed(call, _subject(call, call.audit.method, None, command), error)
 
 
-def _subject(call: Call, method: _Method, received: Any, command: Any = None) -> Subject:
+def _subject(call: Call, method: _Method, received: object, command: object = None) -> Subject:
     """`received` is the request as it entered the pipeline."""
     subjects = method.subjects
     if subjects is None:

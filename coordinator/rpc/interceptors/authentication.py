@@ -89,7 +89,7 @@ class Authentication:
         self._sweep_at = _SWEEP_SIZE_MIN  # the cache size that triggers the next sweep
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
-        def authenticate(call: Call, request: Any) -> Awaitable[Any]:
+        def authenticate(call: Call, request: object) -> Awaitable[Any]:
             call.principal = self.caller(call.context)
             return proceed(call, request)
 
@@ -143,7 +143,7 @@ class Authentication:
         """Clears the certificate cache, after a step of a CA rotation."""
         self._known.clear()
 
-    def bearer_now(self, context: Any) -> Principal:
+    def bearer_now(self, context: object) -> Principal:
         """The caller of an open stream that was authenticated by a token. Raises Unauthenticated."""
         return bearer.verify(bearer.presented(context) or "", self._verifiers)
 

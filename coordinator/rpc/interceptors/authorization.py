@@ -42,7 +42,7 @@ _REMEDIES = {
 class _Stream:
     """An open stream that is rechecked. `refusal` is set to the error that ends it."""
 
-    def __init__(self, call: Call, rule: Rule, subject: Any) -> None:
+    def __init__(self, call: Call, rule: Rule, subject: object) -> None:
         self.call = call
         self.rule = rule
         self.subject = subject
@@ -78,7 +78,7 @@ class Authorization:
         # creates a new principal, which invalidates the cache.
         last: tuple[Principal | None, Iterable[str] | None] = None, None
 
-        def authorize(call: Call, request: Any) -> Awaitable[Any]:
+        def authorize(call: Call, request: object) -> Awaitable[object]:
             nonlocal last
             caller = call.caller
             if caller.kind not in rule.kinds:
@@ -97,7 +97,7 @@ class Authorization:
 
         return authorize
 
-    async def _authorize_slowly(self, call: Call, rule: Rule, request: Any, proceed: Proceed) -> Any:
+    async def _authorize_slowly(self, call: Call, rule: Rule, request: object, proceed: Proceed) -> object:
         """The slow path, for a stream or a request that has not been read yet."""
         caller = call.caller
         if isinstance(request, Unread):
@@ -155,7 +155,7 @@ class Authorization:
         stream.refusal = error.copy()
         stream.task.cancel()
 
-    async def _guarded(self, stream: _Stream, request: Any, proceed: Proceed) -> Any:
+    async def _guarded(self, stream: _Stream, request: object, proceed: Proceed) -> object:
         if self._shutdown_error is not None:
             raise self._shutdown_error
         who = stream.call.caller.actor
@@ -196,7 +196,7 @@ class Authorization:
             stream.call.principal = caller = self._authentication.refreshed(caller)
             self._check(stream.call, stream.rule, caller, stream.subject)
 
-    def _check(self, call: Call, rule: Rule, caller: Principal, subject: Any) -> None:
+    def _check(self, call: Call, rule: Rule, caller: Principal, subject: object) -> None:
         assert rule.role is not None
         namespaces = None if rule.scope is Scope.CLUSTER else rule.namespaces(subject)
         if namespaces is None:

@@ -62,7 +62,7 @@ class Consistency:
     a context, or raises Unauthenticated. Raises Unavailable (NoLeader), InvalidArgument (BadConsistency)."""
 
     def __init__(
-        self, methods: Mapping[str, Method], store: ReplicatedStore, identify: Callable[[Any], Principal]
+        self, methods: Mapping[str, Method], store: ReplicatedStore, identify: Callable[[object], Principal]
     ) -> None:
         self._methods = methods
         self._store = store
@@ -80,7 +80,7 @@ class Consistency:
             return write
         return proceed if declared.own_barrier else read
 
-    async def _read(self, call: Call, request: Any, proceed: Proceed) -> Any:
+    async def _read(self, call: Call, request: Any, proceed: Proceed) -> object:
         wanted = call.metadata.get(CONSISTENCY_METADATA, LINEARIZABLE)
         if wanted == STALE:
             return await self._stale(call, request, proceed)
@@ -92,7 +92,7 @@ class Consistency:
             await self._barrier()
         return await proceed(call, request)
 
-    async def _stale(self, call: Call, request: Message | None, proceed: Proceed) -> Any:
+    async def _stale(self, call: Call, request: Message | None, proceed: Proceed) -> object:
         """Serves a stale read. Waits for the leader only for an unknown caller: a restarted coordinator knows no users
         until it has heard from a leader."""
         try:
@@ -116,7 +116,7 @@ class Consistency:
                 raise
             return True
 
-    async def _retry_after_barrier(self, call: Call, request: Any, proceed: Proceed) -> Any:
+    async def _retry_after_barrier(self, call: Call, request: object, proceed: Proceed) -> object:
         try:
             return await proceed(call, request)
         except (NotFound, Unauthenticated, PermissionDenied) as error:

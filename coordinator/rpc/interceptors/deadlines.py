@@ -43,7 +43,7 @@ class _Limit:
         self._timer: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
 
-    async def enforce(self, call: Call, request: Any, proceed: Proceed) -> Any:
+    async def enforce(self, call: Call, request: object, proceed: Proceed) -> object:
         """Runs the call. Raises DeadlineExceeded if it takes too long."""
         if self._loop is None:  # cached, because each lookup costs a system call
             self._loop = asyncio.get_running_loop()
@@ -67,7 +67,7 @@ class _Limit:
                 self._uncancel(task)  # it expired, but the handler finished anyway
             del task  # avoids a reference cycle through this frame
 
-    def _uncancel(self, task: asyncio.Task[Any]) -> bool:
+    def _uncancel(self, task: asyncio.Task[object]) -> bool:
         """Undoes the cancellation of an expired call, like `asyncio.timeout`. False if others are pending."""
         if task not in self._expired:
             return False

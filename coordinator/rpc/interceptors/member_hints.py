@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any
 
 from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
@@ -25,7 +24,7 @@ class MemberHints:
         self,
         addresses: Callable[[], tuple[str, ...]],
         authority: CertificateAuthority | None = None,
-        root_of: Callable[[Any], str] = lambda context: "",
+        root_of: Callable[[object], str] = lambda context: "",
     ) -> None:
         self._authority = authority
         self._root_of = root_of
@@ -36,7 +35,7 @@ class MemberHints:
         self._trailer: tuple[tuple[str, str], ...] = ()
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
-        def add_hints(call: Call, request: Any) -> Awaitable[Any]:
+        def add_hints(call: Call, request: object) -> Awaitable[object]:
             known = call.metadata.get(COORDINATORS_METADATA)
             if known is not None:
                 self._refresh()
@@ -50,7 +49,7 @@ class MemberHints:
 
         return add_hints
 
-    def _trust(self, authority: CertificateAuthority, context: Any) -> str:
+    def _trust(self, authority: CertificateAuthority, context: object) -> str:
         if self._bundle[0] is not authority.trust_bundle_pem:
             self._bundle = authority.trust_bundle_pem, bundle_digest(authority.trust_bundle_pem)
         current = self._root_of(context) in ("", authority.root_sha256)

@@ -54,7 +54,7 @@ class Collection(Generic[T]):
         )
 
 
-def _nothing(_state: State, _item: Any) -> Mapping[str, str]:
+def _nothing(_state: State, _item: object) -> Mapping[str, str]:
     return {}
 
 

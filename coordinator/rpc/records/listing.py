@@ -72,7 +72,7 @@ class Paging(Protocol):
     page_token: str
 
 
-def everything(_item: Any) -> bool:
+def everything(_item: object) -> bool:
     return True
 
 

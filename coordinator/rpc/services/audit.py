@@ -36,7 +36,9 @@ _TOKEN_LENGTH_MAX: Final = 18
 
 
 class AuditService(BaseHandlers):
-    async def ListAuditRecords(self, request: pb.ListAuditRecordsRequest, context: Any) -> pb.ListAuditRecordsResponse:
+    async def ListAuditRecords(
+        self, request: pb.ListAuditRecordsRequest, context: object
+    ) -> pb.ListAuditRecordsResponse:
         if request.outcome and request.outcome not in OUTCOMES:
             raise InvalidArgument("the outcome is not known", reason="BadOutcome", remedy=f"use {', '.join(OUTCOMES)}")
         caller = current().caller
@@ -56,7 +58,7 @@ class AuditService(BaseHandlers):
         return pb.ListAuditRecordsResponse(**await page(self._backend, wanted, request))
 
     async def ExportAuditLog(
-        self, request: pb.ExportAuditLogRequest, context: Any
+        self, request: pb.ExportAuditLogRequest, context: object
     ) -> AsyncIterator[pb.ExportAuditLogResponse]:
         """Raises Unavailable (AuditLogPruned) if records are pruned before they are exported."""
         backend, store = self._backend, self._backend.store
@@ -88,7 +90,7 @@ class AuditService(BaseHandlers):
         if following <= newest.sequence and store.snapshot.state.audit_checkpoint.first_sequence > following:
             raise _pruned()
 
-    async def ResetAuditLog(self, request: pb.ResetAuditLogRequest, context: Any) -> pb.ResetAuditLogResponse:
+    async def ResetAuditLog(self, request: pb.ResetAuditLogRequest, context: object) -> pb.ResetAuditLogResponse:
         backend = self._backend
         if not backend.remembers() and not await backend.audit_checkpoints.damaged():
             raise FailedPrecondition(

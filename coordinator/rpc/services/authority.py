@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from typing import Any, Final
+from typing import Final
 
 from cryptography import x509
 
@@ -33,11 +33,11 @@ _STATUS: Final = "`cloudlessctl cluster ca status`"
 
 class Authorities(BaseHandlers):
     async def GetAuthorityStatus(
-        self, request: pb.GetAuthorityStatusRequest, context: Any
+        self, request: pb.GetAuthorityStatusRequest, context: object
     ) -> pb.GetAuthorityStatusResponse:
         return pb.GetAuthorityStatusResponse(status=self._status())
 
-    async def RotateAuthority(self, request: pb.RotateAuthorityRequest, context: Any) -> pb.RotateAuthorityResponse:
+    async def RotateAuthority(self, request: pb.RotateAuthorityRequest, context: object) -> pb.RotateAuthorityResponse:
         backend, expected = self._backend, required(request.current_root_sha256, "current_root_sha256")
         async with backend.authority.changing:
             authority = await self._current()
@@ -62,7 +62,7 @@ class Authorities(BaseHandlers):
         return pb.RotateAuthorityResponse(status=self._status())
 
     async def FinishAuthorityRotation(
-        self, request: pb.FinishAuthorityRotationRequest, context: Any
+        self, request: pb.FinishAuthorityRotationRequest, context: object
     ) -> pb.FinishAuthorityRotationResponse:
         backend, authority = self._backend, await self._current()
         if authority.phase == PREPARING:
@@ -98,7 +98,7 @@ class Authorities(BaseHandlers):
             )
 
     async def AbortAuthorityRotation(
-        self, request: pb.AbortAuthorityRotationRequest, context: Any
+        self, request: pb.AbortAuthorityRotationRequest, context: object
     ) -> pb.AbortAuthorityRotationResponse:
         backend, authority = self._backend, await self._current()
         if authority.phase != REVERTING and not backend.remembers():
@@ -111,7 +111,7 @@ class Authorities(BaseHandlers):
             await backend.write(AbortAuthorityRotation(authority.step))
         return pb.AbortAuthorityRotationResponse(status=self._status())
 
-    async def GetTrustBundle(self, request: pb.GetTrustBundleRequest, context: Any) -> pb.GetTrustBundleResponse:
+    async def GetTrustBundle(self, request: pb.GetTrustBundleRequest, context: object) -> pb.GetTrustBundleResponse:
         authority = await self._current()  # a stale answer would make the caller trust a retired root again
         return pb.GetTrustBundleResponse(
             trust_bundle_pem=authority.bundle_pem,
@@ -121,7 +121,7 @@ class Authorities(BaseHandlers):
         )
 
     async def ReissueCertificate(
-        self, request: pb.ReissueCertificateRequest, context: Any
+        self, request: pb.ReissueCertificateRequest, context: object
     ) -> pb.ReissueCertificateResponse:
         issued = await reissue(self._backend, request.csr_der, request.held_chain_pem)
         if issued is None:

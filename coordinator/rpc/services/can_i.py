@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
@@ -22,7 +22,7 @@ class Access:
     def __init__(self, methods: Mapping[str, Method]) -> None:
         self._by_name = {method.name.lower(): method for path, method in methods.items() if path.startswith(API)}
 
-    async def CanI(self, request: pb.CanIRequest, context: Any) -> pb.CanIResponse:
+    async def CanI(self, request: pb.CanIRequest, context: object) -> pb.CanIResponse:
         name, namespace = required(request.method, "method")[:_NAME_LENGTH_MAX], namespace_or_default(request.namespace)
         if namespace != EVERYWHERE:
             refuse_violations(validate_name(namespace, "namespace"))

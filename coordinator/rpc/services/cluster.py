@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 import structlog
@@ -93,7 +93,7 @@ class Cluster:
         self._counting = {hashed: asyncio.Lock() for hashed in (False, True)}
         self._backups = Backups(backend.store, lambda: read_identity(backend.config.data_dir), backend.clock)
 
-    async def GetStatus(self, request: pb.GetStatusRequest, context: Any) -> pb.GetStatusResponse:
+    async def GetStatus(self, request: pb.GetStatusRequest, context: object) -> pb.GetStatusResponse:
         backend, hashed = self._backend, not request.omit_state_hash
         # One scan at a time, cached per state: any user may call this, and it scans the whole state.
         async with self._counting[hashed]:
@@ -159,7 +159,9 @@ class Cluster:
             node_readmission_window_ms=backend.config.identity.node_readmission_window_ms,
         )
 
-    async def ListCoordinators(self, request: pb.ListCoordinatorsRequest, context: Any) -> pb.ListCoordinatorsResponse:
+    async def ListCoordinators(
+        self, request: pb.ListCoordinatorsRequest, context: object
+    ) -> pb.ListCoordinatorsResponse:
         """Reads the local state, because a client that is looking for a leader needs a response without one."""
         known = self._backend.state.coordinators
         return pb.ListCoordinatorsResponse(
@@ -169,7 +171,7 @@ class Cluster:
             api_addresses=self._backend.api_addresses,
         )
 
-    async def AddCoordinator(self, request: pb.AddCoordinatorRequest, context: Any) -> pb.AddCoordinatorResponse:
+    async def AddCoordinator(self, request: pb.AddCoordinatorRequest, context: object) -> pb.AddCoordinatorResponse:
         """Creates a single-use join token for the coordinator with this id."""
         backend = self._backend
         refuse_violations(coordinator_violations(request.id, ttl_ms=request.ttl_ms))
@@ -192,7 +194,7 @@ class Cluster:
         return pb.AddCoordinatorResponse(token=stored, jwt=jwt)
 
     async def RemoveCoordinator(
-        self, request: pb.RemoveCoordinatorRequest, context: Any
+        self, request: pb.RemoveCoordinatorRequest, context: object
     ) -> pb.RemoveCoordinatorResponse:
         """Removes the coordinator from the engine, then marks it as removed. Safe to retry after an interruption at any
         step."""
@@ -222,7 +224,7 @@ class Cluster:
         return pb.RemoveCoordinatorResponse()
 
     async def PromoteCoordinator(
-        self, request: pb.PromoteCoordinatorRequest, context: Any
+        self, request: pb.PromoteCoordinatorRequest, context: object
     ) -> pb.PromoteCoordinatorResponse:
         name = required(request.id, "id")
         await self._backend.store.membership.promote(name)
@@ -230,7 +232,7 @@ class Cluster:
         return pb.PromoteCoordinatorResponse()
 
     async def TransferLeadership(
-        self, request: pb.TransferLeadershipRequest, context: Any
+        self, request: pb.TransferLeadershipRequest, context: object
     ) -> pb.TransferLeadershipResponse:
         status = self._backend.store.status()
         if not request.id and status.engine == "raft" and sum(member.voter for member in status.members) == 1:
@@ -243,7 +245,7 @@ class Cluster:
         log.info("leadership.transferred", leader=leader, by=current().caller.actor)
         return pb.TransferLeadershipResponse(leader_id=leader)
 
-    async def GetMove(self, request: pb.GetMoveRequest, context: Any) -> pb.GetMoveResponse:
+    async def GetMove(self, request: pb.GetMoveRequest, context: object) -> pb.GetMoveResponse:
         config, status = self._backend.config, self._backend.move
         settings, local_settings = moved_settings.of(config)
         files = await asyncio.to_thread(moved_files.listed, config.data_dir)

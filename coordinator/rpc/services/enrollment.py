@@ -50,7 +50,7 @@ class Enrollment:
         # (node, certificate expiry) of the readmission requests already reported
         self._reported: set[tuple[str, int]] = set()
 
-    async def Enroll(self, request: pb.EnrollRequest, context: Any) -> pb.EnrollResponse:
+    async def Enroll(self, request: pb.EnrollRequest, context: object) -> pb.EnrollResponse:
         if request.dry_run:
             with _observed_refusal(ENROLLMENTS, node=request.node_name[:64]):
                 self._check_new_device(request)
@@ -58,11 +58,11 @@ class Enrollment:
         with _observed("enroll", ENROLLMENTS, "enrolled", NODE, node=request.node_name[:64]):
             return await self._enroll(request)
 
-    async def Readmit(self, request: pb.ReadmitRequest, context: Any) -> pb.ReadmitResponse:
+    async def Readmit(self, request: pb.ReadmitRequest, context: object) -> pb.ReadmitResponse:
         with _observed("readmit", ENROLLMENTS, "readmitted", NODE, node=request.node_name[:64]):
             return await self._readmit(request)
 
-    async def JoinCoordinator(self, request: pb.JoinCoordinatorRequest, context: Any) -> pb.JoinCoordinatorResponse:
+    async def JoinCoordinator(self, request: pb.JoinCoordinatorRequest, context: object) -> pb.JoinCoordinatorResponse:
         with _observed("join_coordinator", JOINS, "admitted", COORDINATOR, coordinator=request.coordinator_id[:64]):
             return await self._join(request)
 

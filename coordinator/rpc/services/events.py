@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import closing
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
@@ -30,7 +30,7 @@ Matches = Callable[[Event], bool]
 
 
 class Events(BaseHandlers):
-    async def ListEvents(self, request: pb.ListEventsRequest, context: Any) -> pb.ListEventsResponse:
+    async def ListEvents(self, request: pb.ListEventsRequest, context: object) -> pb.ListEventsResponse:
         if not 0 <= request.limit <= LIMIT_MAX:
             raise InvalidArgument(f"limit must be 0 to {LIMIT_MAX}", reason="BadLimit")
         limit = request.limit or LIMIT_DEFAULT

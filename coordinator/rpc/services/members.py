@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -59,7 +59,7 @@ class Members(BaseHandlers):
             files=[pb.IdentityFile(path=path, content=content) for path, content in files.items()]
         )
 
-    async def AddLearner(self, request: pb.AddLearnerRequest, context: Any) -> pb.AddLearnerResponse:
+    async def AddLearner(self, request: pb.AddLearnerRequest, context: object) -> pb.AddLearnerResponse:
         name = await self._admitted()
         address = required(request.member_address, "member_address")
         split(address, "member_address")  # only a valid address may enter the log
@@ -71,12 +71,12 @@ class Members(BaseHandlers):
         log.info("member.added", coordinator=name, member_address=address)
         return pb.AddLearnerResponse(cluster_id=self._backend.cluster_id())
 
-    async def Observe(self, request: pb.ObserveRequest, context: Any) -> AsyncIterator[pb.ObserveResponse]:
+    async def Observe(self, request: pb.ObserveRequest, context: object) -> AsyncIterator[pb.ObserveResponse]:
         async with aclosing(self._backend.hub.observe()) as answers:
             async for answer in answers:
                 yield answer
 
-    async def RelayChannel(self, stream: RelayCall, context: Any) -> None:
+    async def RelayChannel(self, stream: RelayCall, context: object) -> None:
         """A channel to a node that is connected here. The coordinator that the user called has already checked the
         user's permissions. Raises the errors of `SessionHub.open_channel_here`."""
         start = await start_message(stream, "RelayChannel")
@@ -93,12 +93,12 @@ class Members(BaseHandlers):
         async with await self._backend.hub.open_channel_here(node_id, start.open) as channel:
             await relay(channel, stream)
 
-    async def Supersede(self, request: pb.SupersedeRequest, context: Any) -> pb.SupersedeResponse:
+    async def Supersede(self, request: pb.SupersedeRequest, context: object) -> pb.SupersedeResponse:
         """The caller began after this coordinator's log ended, so only its certificate can admit it."""
         await self._backend.supersede(request.first_index)
         return pb.SupersedeResponse()
 
-    async def Bequeath(self, request: pb.BequeathRequest, context: Any) -> pb.BequeathResponse:
+    async def Bequeath(self, request: pb.BequeathRequest, context: object) -> pb.BequeathResponse:
         """Raises Unavailable (SuccessorNotReady), and as `moved_files.receive`."""
         backend, offset = self._backend, 0
         if problem := await self._why_not_ready(request.identity_files):

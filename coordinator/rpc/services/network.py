@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import Any, Final
+from typing import Final
 
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import control_pb2 as pb
@@ -37,7 +37,7 @@ def find_node(state: State, text: str) -> Node:
 
 
 class NetworkProbes(BaseHandlers):
-    async def GetPath(self, request: pb.GetPathRequest, context: Any) -> pb.GetPathResponse:
+    async def GetPath(self, request: pb.GetPathRequest, context: object) -> pb.GetPathResponse:
         source, target = self._pair(request.source, request.target)
         opening = session_pb2.OpenChannel(path=session_pb2.PathOpen(node_id=target))
         answer = pb.GetPathResponse(source=source, target=target)
@@ -46,7 +46,7 @@ class NetworkProbes(BaseHandlers):
                 answer.path.CopyFrom(frame.path)
         return answer
 
-    async def Ping(self, request: pb.PingRequest, context: Any) -> AsyncIterator[pb.PingResponse]:
+    async def Ping(self, request: pb.PingRequest, context: object) -> AsyncIterator[pb.PingResponse]:
         ping = session_pb2.PingOpen(
             count=request.count or PINGS,
             interval_ms=request.interval_ms or INTERVAL_MS,
@@ -65,7 +65,7 @@ class NetworkProbes(BaseHandlers):
                 yield pb.PingResponse(source=source, target=target, pong=frame.pong)
 
     async def DiagnoseNetwork(
-        self, request: pb.DiagnoseNetworkRequest, context: Any
+        self, request: pb.DiagnoseNetworkRequest, context: object
     ) -> AsyncIterator[pb.DiagnoseNetworkResponse]:
         state = self._backend.state
         nodes = [find_node(state, request.id)] if request.id else [state.nodes[name] for name in sorted(state.nodes)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1.convert import fill, from_proto
@@ -46,16 +46,16 @@ def removal_remedy(state: State, node_id: str, stored: str) -> str:
 
 
 class Nodes(NetworkProbes):
-    async def GetNode(self, request: pb.GetNodeRequest, context: Any) -> pb.GetNodeResponse:
+    async def GetNode(self, request: pb.GetNodeRequest, context: object) -> pb.GetNodeResponse:
         state = self._backend.state
         return pb.GetNodeResponse(node=self._view(state, find_node(state, request.id)))
 
-    async def ListNodes(self, request: pb.ListNodesRequest, context: Any) -> pb.ListNodesResponse:
+    async def ListNodes(self, request: pb.ListNodesRequest, context: object) -> pb.ListNodesResponse:
         snapshot, query = self._backend.store.snapshot, listing.query(current(), request.options)
         page = listing.page(NODES, snapshot, query, request.options, lambda node: self._view(snapshot.state, node))
         return pb.ListNodesResponse(nodes=page.items, next_page_token=page.next_page_token, revision=page.revision)
 
-    async def WatchNodes(self, request: pb.WatchNodesRequest, context: Any) -> AsyncIterator[pb.WatchNodesResponse]:
+    async def WatchNodes(self, request: pb.WatchNodesRequest, context: object) -> AsyncIterator[pb.WatchNodesResponse]:
         query = listing.query(current(), request.options)
         events = watching.watch(self._backend.store, NODES, query, from_revision=request.from_revision)
         async for event in events:
@@ -64,7 +64,7 @@ class Nodes(NetworkProbes):
             else:
                 yield pb.WatchNodesResponse(**event.fields())
 
-    async def UpdateNode(self, request: pb.UpdateNodeRequest, context: Any) -> pb.UpdateNodeResponse:
+    async def UpdateNode(self, request: pb.UpdateNodeRequest, context: object) -> pb.UpdateNodeResponse:
         self._check_known(request.id)
         update = UpdateNode(
             node_id=request.id,
@@ -83,7 +83,7 @@ class Nodes(NetworkProbes):
         # The update succeeded, even if the node has been removed since.
         return pb.UpdateNodeResponse(node=self._view(state, state.nodes.get(request.id) or Node(request.id)))
 
-    async def RemoveNode(self, request: pb.RemoveNodeRequest, context: Any) -> pb.RemoveNodeResponse:
+    async def RemoveNode(self, request: pb.RemoveNodeRequest, context: object) -> pb.RemoveNodeResponse:
         self._check_known(request.id)
         removal = RemoveNode(request.id, request.force, request.abandon_volumes)
         stakes = [] if self._backend.remembers() else await stakes_of(self._backend, removal)

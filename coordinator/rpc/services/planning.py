@@ -72,7 +72,9 @@ class Planning:
         self._weights = weights_of(backend.config.scheduler)
         self._admissions = Admissions(backend)
 
-    async def ExplainPlacement(self, request: pb.ExplainPlacementRequest, context: Any) -> pb.ExplainPlacementResponse:
+    async def ExplainPlacement(
+        self, request: pb.ExplainPlacementRequest, context: object
+    ) -> pb.ExplainPlacementResponse:
         inputs = self._inputs()
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
         record = inputs.state.workloads.get((namespace, name))
@@ -81,7 +83,7 @@ class Planning:
         replica = self._replica(inputs.state, record, request.replica_id) if request.replica_id else None
         return await work_pool.run(current().caller.share, _explain, inputs, record, replica)
 
-    async def PlanWorkloads(self, request: pb.PlanWorkloadsRequest, context: Any) -> pb.PlanWorkloadsResponse:
+    async def PlanWorkloads(self, request: pb.PlanWorkloadsRequest, context: object) -> pb.PlanWorkloadsResponse:
         inputs = self._inputs()
         asked = await read(request, puts_of, inputs.state)
         puts = [await self._admissions.decided(inputs.state, put, put.metadata.namespace, asked) for put in asked]
@@ -92,7 +94,7 @@ class Planning:
             changes=_changes(forecast), workloads=_outlooks(forecast, stakes), data=_data(stakes)
         )
 
-    async def Simulate(self, request: pb.SimulateRequest, context: Any) -> pb.SimulateResponse:
+    async def Simulate(self, request: pb.SimulateRequest, context: object) -> pb.SimulateResponse:
         inputs = self._inputs()
         if request.at_ms < 0:
             raise InvalidArgument(f"at_ms is {request.at_ms}", reason="BadTime", remedy="give a time after 1970")

@@ -8,7 +8,7 @@ import contextvars
 import socket
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any, Final
+from typing import Final
 
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import site_pb2 as pb
@@ -54,7 +54,7 @@ class Tunnels(BaseHandlers):
     def _server(self) -> ProtocolFactory:
         return self.create_server()
 
-    async def ReachConsole(self, stream: _Stream, context: Any) -> None:
+    async def ReachConsole(self, stream: _Stream, context: object) -> None:
         require_ingress_node(self._backend.state)
         near, far = socket.socketpair()
         # The browser's calls must not inherit the identity of this call.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.coordinator.releases.core import catalog
@@ -15,7 +15,7 @@ _RANGE_BYTES_MAX: Final = 2**20
 
 
 class ReleaseParts(BaseHandlers):
-    async def ReadRelease(self, request: pb.ReadReleaseRequest, context: Any) -> pb.ReadReleaseResponse:
+    async def ReadRelease(self, request: pb.ReadReleaseRequest, context: object) -> pb.ReadReleaseResponse:
         wanted = request.range
         if not 0 < wanted.length <= _RANGE_BYTES_MAX:
             raise InvalidArgument(f"a range has 1 to {_RANGE_BYTES_MAX} bytes", reason="BadOffset")

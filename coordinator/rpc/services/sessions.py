@@ -7,7 +7,7 @@ import contextlib
 from collections import Counter as Count
 from collections.abc import Awaitable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import structlog
 
@@ -69,10 +69,10 @@ class Sessions:
             caller.name, stream, address=context.peer(), is_other=lambda node: is_superseded(caller, node)
         )
 
-    async def Channel(self, stream: GrpcMessageStream[pb.ChannelResponse, pb.ChannelRequest], context: Any) -> None:
+    async def Channel(self, stream: GrpcMessageStream[pb.ChannelResponse, pb.ChannelRequest], context: object) -> None:
         await self._backend.hub.accept_channel(current().caller.name, stream)
 
-    async def FetchBlob(self, stream: BlobStream, context: Any) -> None:
+    async def FetchBlob(self, stream: BlobStream, context: object) -> None:
         """Relays a blob from another node. Backpressure works from end to end, so little is buffered here."""
         node_id, wanted = current().caller.name, await start_message(stream, "FetchBlob")
         await self._report_altered(node_id, wanted)
@@ -92,7 +92,7 @@ class Sessions:
                     await _unless_stalled(received(source.channel))
                     await _unless_stalled(ended.wait())
 
-    async def ReachReplica(self, stream: ReachStream, context: Any) -> None:
+    async def ReachReplica(self, stream: ReachStream, context: object) -> None:
         """Tunnels a connection from a node that has no path to other nodes. The source namespace must be allowed to
         connect to the replica."""
         node_id, wanted = current().caller.name, await start_message(stream, "ReachReplica")
@@ -118,7 +118,7 @@ class Sessions:
             if not self._tunnels[node_id]:
                 del self._tunnels[node_id]
 
-    async def ReachVolumeCopy(self, stream: CopyStream, context: Any) -> None:
+    async def ReachVolumeCopy(self, stream: CopyStream, context: object) -> None:
         """Joins the source of a volume's round to its target. They encrypt the stream, and leave it for a direct path
         if they have one."""
         node_id, wanted = current().caller.name, await start_message(stream, "ReachVolumeCopy")
@@ -139,7 +139,9 @@ class Sessions:
             async with asyncio.timeout(_EVENT_TIMEOUT_S):
                 await self._backend.store.propose(event, actor=f"node/{node_id}", request_id=once)
 
-    async def RenewCertificate(self, request: pb.RenewCertificateRequest, context: Any) -> pb.RenewCertificateResponse:
+    async def RenewCertificate(
+        self, request: pb.RenewCertificateRequest, context: object
+    ) -> pb.RenewCertificateResponse:
         """Signs only for the caller's own id; otherwise raises InvalidArgument (CsrIdMismatch). Records the certificate
         before returning it, so that every certificate of a node is in the log."""
         backend, name = self._backend, current().caller.name

@@ -62,7 +62,7 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
     return await asyncio.to_thread(predict)
 
 
-async def refuse_erasure(backend: Backend, command: Any) -> None:
+async def refuse_erasure(backend: Backend, command: object) -> None:
     """Raises FailedPrecondition (DataAtStake) if the command would erase protected data."""
     if type(command) is commands.PutWorkload:  # the most frequent write; without replicas, it terminates none
         key = command.metadata.namespace, command.metadata.name
@@ -72,7 +72,7 @@ async def refuse_erasure(backend: Backend, command: Any) -> None:
         raise refusal
 
 
-def _exposed(state: State, command: Any) -> Iterable[Replica]:
+def _exposed(state: State, command: object) -> Iterable[Replica]:
     """The replicas that the command may terminate."""
     match command:
         case commands.PutWorkload(metadata=metadata, spec=spec):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
@@ -25,7 +25,7 @@ BY_BEARER_TTL_MS_MAX: Final = 3_600_000
 
 
 class Tokens(BaseHandlers):
-    async def CreateToken(self, request: pb.CreateTokenRequest, context: Any) -> pb.CreateTokenResponse:
+    async def CreateToken(self, request: pb.CreateTokenRequest, context: object) -> pb.CreateTokenResponse:
         backend = self._backend
         now_ms = backend.clock.now_ms()
         asked = JoinToken(
@@ -54,14 +54,14 @@ class Tokens(BaseHandlers):
         stored, jwt = await issue_join_token(backend, token)
         return pb.CreateTokenResponse(token=stored, jwt=jwt, download=join_downloads.offer(backend, token.id))
 
-    async def ListTokens(self, request: pb.ListTokensRequest, context: Any) -> pb.ListTokensResponse:
+    async def ListTokens(self, request: pb.ListTokensRequest, context: object) -> pb.ListTokensResponse:
         snapshot = self._backend.store.snapshot
         page = listing.page(
             TOKENS, snapshot, listing.cluster_wide(), request, lambda token: to_proto(token, types_pb2.JoinToken)
         )
         return pb.ListTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
 
-    async def RevokeToken(self, request: pb.RevokeTokenRequest, context: Any) -> pb.RevokeTokenResponse:
+    async def RevokeToken(self, request: pb.RevokeTokenRequest, context: object) -> pb.RevokeTokenResponse:
         token = listing.exact(TOKENS, self._backend.state, required(request.id, "id"))
         await self._backend.write(RevokeToken(token_id=token.id))
         return pb.RevokeTokenResponse()

@@ -27,7 +27,7 @@ class Usage(BaseHandlers):
         super().__init__(backend)
         self._turns = work_pool.Turns()  # one caller's queries must not fill the queue of the history's thread
 
-    async def GetUsageHistory(self, request: pb.GetUsageHistoryRequest, context: Any) -> pb.GetUsageHistoryResponse:
+    async def GetUsageHistory(self, request: pb.GetUsageHistoryRequest, context: object) -> pb.GetUsageHistoryResponse:
         if request.kind not in (APP, WORKLOAD, REPLICA):
             raise InvalidArgument(
                 f"kind must be app, workload or replica, not {request.kind[:40]!r}",
@@ -45,12 +45,12 @@ class Usage(BaseHandlers):
         return pb.GetUsageHistoryResponse(history=history)
 
     async def GetNodeUsageHistory(
-        self, request: pb.GetNodeUsageHistoryRequest, context: Any
+        self, request: pb.GetNodeUsageHistoryRequest, context: object
     ) -> pb.GetNodeUsageHistoryResponse:
         return pb.GetNodeUsageHistoryResponse(history=await self._read(request, kind=NODE))
 
     async def CopyUsageHistory(
-        self, request: pb.CopyUsageHistoryRequest, context: Any
+        self, request: pb.CopyUsageHistoryRequest, context: object
     ) -> AsyncIterator[pb.CopyUsageHistoryResponse]:
         if self._backend.usage_history.bytes_max:
             async for part in copies.parts(self._backend.usage_history, start_minute=request.start_ms // MINUTE_MS):

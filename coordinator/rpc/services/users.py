@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 import structlog
 from prometheus_client import Counter
@@ -35,7 +35,7 @@ log = structlog.get_logger(__name__)
 
 
 class Users(BaseHandlers):
-    async def PutUser(self, request: pb.PutUserRequest, context: Any) -> pb.PutUserResponse:
+    async def PutUser(self, request: pb.PutUserRequest, context: object) -> pb.PutUserResponse:
         backend = self._backend
         bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)
         user = User(name=request.name, bindings=bindings, created_at_ms=backend.clock.now_ms())
@@ -62,11 +62,11 @@ class Users(BaseHandlers):
             response.expires_at_ms = issued.expires_at_ms
         return response
 
-    async def ListUsers(self, request: pb.ListUsersRequest, context: Any) -> pb.ListUsersResponse:
+    async def ListUsers(self, request: pb.ListUsersRequest, context: object) -> pb.ListUsersResponse:
         users = sorted(self._backend.state.users.values(), key=lambda user: user.name)
         return pb.ListUsersResponse(users=[to_proto(user, types_pb2.User) for user in users])
 
-    async def WhoAmI(self, request: pb.WhoAmIRequest, context: Any) -> pb.WhoAmIResponse:
+    async def WhoAmI(self, request: pb.WhoAmIRequest, context: object) -> pb.WhoAmIResponse:
         caller = current().caller
         return pb.WhoAmIResponse(
             id=caller.spiffe_id,
@@ -79,7 +79,7 @@ class Users(BaseHandlers):
         )
 
     async def RenewUserCertificate(
-        self, request: pb.RenewUserCertificateRequest, context: Any
+        self, request: pb.RenewUserCertificateRequest, context: object
     ) -> pb.RenewUserCertificateResponse:
         """Keeps the current certificate's lifetime, so that a user with an hour's access cannot renew for a month."""
         name = current().caller.name

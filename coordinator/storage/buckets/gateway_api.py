@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import bucket_pb2
 from cloudless.api.v1 import s3_gateway_pb2 as pb
@@ -38,7 +38,9 @@ class S3Gateway:
         self._backend = backend
         self._envelope = Envelope.of(backend.keyring)
 
-    async def ResolveAccessKey(self, request: pb.ResolveAccessKeyRequest, context: Any) -> pb.ResolveAccessKeyResponse:
+    async def ResolveAccessKey(
+        self, request: pb.ResolveAccessKeyRequest, context: object
+    ) -> pb.ResolveAccessKeyResponse:
         await self._backend.store.read_barrier()  # a node must not get a revoked key by asking for a stale read
         state, grant = self._backend.state, self._grant(request.access_key_id)
         if grant.derived_for:
@@ -51,13 +53,13 @@ class S3Gateway:
             secret_access_key=secret, namespace=grant.namespace, bucket=grant.bucket, read_only=read_only
         )
 
-    async def OpenBucket(self, request: pb.OpenBucketRequest, context: Any) -> pb.OpenBucketResponse:
+    async def OpenBucket(self, request: pb.OpenBucketRequest, context: object) -> pb.OpenBucketResponse:
         await self._backend.store.read_barrier()
         bucket = self._authorize(request.access, write=False)
         key = sealing.data_key(self._backend.state, self._envelope, bucket.metadata.namespace, bucket.metadata.name)
         return pb.OpenBucketResponse(bucket=to_proto(bucket, bucket_pb2.Bucket), data_key=key)
 
-    async def ListS3Buckets(self, request: pb.ListS3BucketsRequest, context: Any) -> pb.ListS3BucketsResponse:
+    async def ListS3Buckets(self, request: pb.ListS3BucketsRequest, context: object) -> pb.ListS3BucketsResponse:
         await self._backend.store.read_barrier()
         grant, answer = self._grant(request.access_key_id), pb.ListS3BucketsResponse()
         covered = filter(grant.covers, self._backend.state.table(Bucket).values())
@@ -67,7 +69,7 @@ class S3Gateway:
             answer.buckets.add(metadata=metadata, created_at_ms=created_at_ms, uid=uid)
         return answer
 
-    async def CreateS3Bucket(self, request: pb.CreateS3BucketRequest, context: Any) -> pb.CreateS3BucketResponse:
+    async def CreateS3Bucket(self, request: pb.CreateS3BucketRequest, context: object) -> pb.CreateS3BucketResponse:
         backend, name = self._backend, request.access.bucket
         grant = await self._grant_for_change(request.access)
         for violation in validate_bucket_name(name, "name"):
@@ -92,13 +94,13 @@ class S3Gateway:
         return pb.CreateS3BucketResponse()
 
     async def ConfigureS3Bucket(
-        self, request: pb.ConfigureS3BucketRequest, context: Any
+        self, request: pb.ConfigureS3BucketRequest, context: object
     ) -> pb.ConfigureS3BucketResponse:
         await self._grant_for_change(request.access)
         await self._write(_configuration(self._authorize(request.access, write=True), request))
         return pb.ConfigureS3BucketResponse()
 
-    async def DeleteS3Bucket(self, request: pb.DeleteS3BucketRequest, context: Any) -> pb.DeleteS3BucketResponse:
+    async def DeleteS3Bucket(self, request: pb.DeleteS3BucketRequest, context: object) -> pb.DeleteS3BucketResponse:
         grant, uid = await self._grant_for_change(request.access), -1  # no bucket has this uid
         if not self._backend.remembers():  # a repeat gets the first result
             uid = self._authorize(request.access, write=True).uid
@@ -106,7 +108,7 @@ class S3Gateway:
         await self._write(DeleteBucket(grant.namespace, request.access.bucket[:80], uid))
         return pb.DeleteS3BucketResponse()
 
-    async def GetCorsRules(self, request: pb.GetCorsRulesRequest, context: Any) -> pb.GetCorsRulesResponse:
+    async def GetCorsRules(self, request: pb.GetCorsRulesRequest, context: object) -> pb.GetCorsRulesResponse:
         state, node_id = self._backend.state, current().caller.name
         bucket = bucket_named(state, request.bucket)
         rules = bucket.spec.cors if bucket is not None and grants.answers_for(state, node_id, bucket) else ()

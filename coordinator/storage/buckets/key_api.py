@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import bucket_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -25,7 +25,7 @@ class BucketKeys:
         self._backend = backend
         self._envelope = Envelope.of(backend.keyring)
 
-    async def IssueBucketKey(self, request: pb.IssueBucketKeyRequest, context: Any) -> pb.IssueBucketKeyResponse:
+    async def IssueBucketKey(self, request: pb.IssueBucketKeyRequest, context: object) -> pb.IssueBucketKeyResponse:
         backend, wanted, created = self._backend, _wanted(request), False
         await backend.store.read_barrier()  # a stale read could return a revoked key
         if keys.find_like(backend.state, wanted) is None:
@@ -39,7 +39,7 @@ class BucketKeys:
         secret = sealing.stored_secret(backend.state, self._envelope, key.id)
         return pb.IssueBucketKeyResponse(key=to_proto(key, pb.BucketKey), secret_access_key=secret, created=created)
 
-    async def ListBucketKeys(self, request: pb.ListBucketKeysRequest, context: Any) -> pb.ListBucketKeysResponse:
+    async def ListBucketKeys(self, request: pb.ListBucketKeysRequest, context: object) -> pb.ListBucketKeysResponse:
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         namespace, bucket = namespace_or_default(request.namespace), request.bucket
         if bucket and (namespace, bucket) not in state.table(Bucket):
@@ -55,7 +55,7 @@ class BucketKeys:
             inactive_ids=[key.id for key in found if not keys.works(state, key, now_ms)],
         )
 
-    async def RevokeBucketKey(self, request: pb.RevokeBucketKeyRequest, context: Any) -> pb.RevokeBucketKeyResponse:
+    async def RevokeBucketKey(self, request: pb.RevokeBucketKeyRequest, context: object) -> pb.RevokeBucketKeyResponse:
         backend, caller, namespace = self._backend, current().caller, namespace_or_default(request.namespace)
         await backend.store.read_barrier()
         key = keys.find(backend.state, request.id)
@@ -73,7 +73,7 @@ class BucketKeys:
         await backend.write(keys.RemoveBucketKey(namespace, key.id if key else ""))
         return pb.RevokeBucketKeyResponse()
 
-    async def ListS3Endpoints(self, request: pb.ListS3EndpointsRequest, context: Any) -> pb.ListS3EndpointsResponse:
+    async def ListS3Endpoints(self, request: pb.ListS3EndpointsRequest, context: object) -> pb.ListS3EndpointsResponse:
         state = self._backend.state
         return pb.ListS3EndpointsResponse(
             endpoints=s3_endpoints(state),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import weakref
 from collections.abc import AsyncIterator
 from contextlib import aclosing
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cloudless.api.v1 import replica_log_pb2 as pb
 from cloudless.coordinator.access.secrets.encryption import Envelope
@@ -62,7 +62,7 @@ def parts_of(backend: Backend) -> Parts:
 
 
 class Logs(BaseHandlers):
-    async def ReadLogs(self, request: pb.ReadLogsRequest, context: Any) -> AsyncIterator[pb.ReadLogsResponse]:
+    async def ReadLogs(self, request: pb.ReadLogsRequest, context: object) -> AsyncIterator[pb.ReadLogsResponse]:
         backend = self._backend
         selection = selection_of(backend.state, access.namespace_or_default(request.namespace), request)
         query = Query(backend.store, parts_of(backend).archive, backend.hub.open_channel, selection)
@@ -71,10 +71,10 @@ class Logs(BaseHandlers):
             async for response in responses:
                 yield response
 
-    async def GetLogArchive(self, request: pb.GetLogArchiveRequest, context: Any) -> pb.GetLogArchiveResponse:
+    async def GetLogArchive(self, request: pb.GetLogArchiveRequest, context: object) -> pb.GetLogArchiveResponse:
         return pb.GetLogArchiveResponse(archive=_described(self._backend))
 
-    async def SetLogArchive(self, request: pb.SetLogArchiveRequest, context: Any) -> pb.SetLogArchiveResponse:
+    async def SetLogArchive(self, request: pb.SetLogArchiveRequest, context: object) -> pb.SetLogArchiveResponse:
         backend = self._backend
         if request.retention_ms and not _HOUR_MS <= request.retention_ms <= RETENTION_MS_MAX:
             raise InvalidArgument("the retention must be from 1h to 3650d", reason="BadLogArchive")
@@ -106,7 +106,7 @@ class Logs(BaseHandlers):
         metadata = replace(bucket.metadata, labels=labels)
         return sealing.put_bucket(state, Envelope.of(self._backend.keyring), metadata, spec, bucket.revision)
 
-    async def AppendLogs(self, request: pb.AppendLogsRequest, context: Any) -> pb.AppendLogsResponse:
+    async def AppendLogs(self, request: pb.AppendLogsRequest, context: object) -> pb.AppendLogsResponse:
         backend = self._backend
         size_bytes, count = sum(len(b.data) for b in request.blocks), sum(b.data.count(b"\n") for b in request.blocks)
         if max(count, len(request.blocks)) > APPEND_LINES_MAX or size_bytes > APPEND_BYTES_MAX:

@@ -6,7 +6,7 @@ import asyncio
 import heapq
 from collections.abc import AsyncGenerator, Coroutine, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from cloudless.aio.tasks import cancel_all
 from cloudless.coordinator.storage.logs.segments import TIME_MS_MAX, Duplicates, Line, weight
@@ -89,7 +89,7 @@ async def last(sources: Iterable[Source], count: int) -> list[Line]:
     return kept
 
 
-async def _together(calls: Iterable[Coroutine[Any, Any, None]]) -> None:
+async def _together(calls: Iterable[Coroutine[object, object, None]]) -> None:
     tasks = [asyncio.create_task(each) for each in calls]
     try:
         await asyncio.gather(*tasks)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.core.storage.bucket_access import SITE_KEY
@@ -14,7 +14,7 @@ from cloudless.resources.bucket.model import Bucket
 T = TypeVar("T")
 
 
-def read(bucket: Bucket, request: Any, query: Callable[[], T]) -> T:
+def read(bucket: Bucket, request: object, query: Callable[[], T]) -> T:
     """Returns the result of `query`, which answers `request`. Raises PermissionDenied."""
     match request:
         case pb.GetObjectRequest():

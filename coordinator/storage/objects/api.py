@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import object_pb2
 from cloudless.coordinator.rpc import access
@@ -23,8 +23,8 @@ class ObjectServicer:
             setattr(self, name, _handler(getattr(objects, name)))
 
 
-def _handler(method: Callable[[Caller, Any], Awaitable[Any]]) -> Callable[[Any, Any], Awaitable[Any]]:
-    async def handle(request: Any, context: Any) -> Any:
+def _handler(method: Callable[[Caller, object], Awaitable[object]]) -> Callable[[object, object], Awaitable[object]]:
+    async def handle(request: object, context: object) -> object:
         call = current()
         return await method(Caller(call.caller.name, call.request_id, call.sent_s), request)
 

@@ -96,7 +96,7 @@ def _entries(
     bucket_uid: int,
     request: pb.ListObjectsRequest | pb.ListUploadsRequest,
     after: Position,
-    lowest: Any,
+    lowest: object,
 ) -> Iterator[Row | bytes]:
     """The rows and common prefixes behind `after`. `lowest` is below every position within a key."""
     prefix, delimiter = request.prefix.encode(), request.delimiter.encode()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import repair_pb2 as pb
 from cloudless.api.v1.convert import to_proto
@@ -37,7 +37,9 @@ class Repair:
         self._backend, self._config = backend, backend.config.repair
         self._calls = HolderCalls(backend.store, self._config, backup_interval_ms=backend.config.backup.interval_ms)
 
-    async def GetStorageStatus(self, request: pb.GetStorageStatusRequest, context: Any) -> pb.GetStorageStatusResponse:
+    async def GetStorageStatus(
+        self, request: pb.GetStorageStatusRequest, context: object
+    ) -> pb.GetStorageStatusResponse:
         snapshot, fleet = self._backend.store.snapshot, self._fleet()
         state = snapshot.state
         health, record = health_of(state), maintenance_of(state)
@@ -70,7 +72,7 @@ class Repair:
             response.holders.append(status)
         return response
 
-    async def GetBucketHealth(self, request: pb.GetBucketHealthRequest, context: Any) -> pb.GetBucketHealthResponse:
+    async def GetBucketHealth(self, request: pb.GetBucketHealthRequest, context: object) -> pb.GetBucketHealthResponse:
         state, fleet, namespace = self._backend.state, self._fleet(), namespace_or_default(request.namespace)
         bucket = state.table(Bucket).get((namespace, request.name))
         if bucket is None:
@@ -85,13 +87,15 @@ class Repair:
             replication_factor=fleet.policies[bucket.uid].copies,
         )
 
-    async def StartScrub(self, request: pb.StartScrubRequest, context: Any) -> pb.StartScrubResponse:
+    async def StartScrub(self, request: pb.StartScrubRequest, context: object) -> pb.StartScrubResponse:
         return pb.StartScrubResponse(holders=await self._request(RequestMaintenance(scrub=True)))
 
-    async def StartCollection(self, request: pb.StartCollectionRequest, context: Any) -> pb.StartCollectionResponse:
+    async def StartCollection(self, request: pb.StartCollectionRequest, context: object) -> pb.StartCollectionResponse:
         return pb.StartCollectionResponse(holders=await self._request(RequestMaintenance(sweep=True)))
 
-    async def ResumeCollection(self, request: pb.ResumeCollectionRequest, context: Any) -> pb.ResumeCollectionResponse:
+    async def ResumeCollection(
+        self, request: pb.ResumeCollectionRequest, context: object
+    ) -> pb.ResumeCollectionResponse:
         if request.delete_newer_snapshots and protection_of(self._backend.state).suspended is not None:
             raise FailedPrecondition(
                 "the original of this restored fabric may still use those snapshots",
@@ -111,19 +115,19 @@ class Repair:
             unsealed_repositories=max(0, was - now),
         )
 
-    async def PollRepair(self, request: pb.PollRepairRequest, context: Any) -> pb.PollRepairResponse:
+    async def PollRepair(self, request: pb.PollRepairRequest, context: object) -> pb.PollRepairResponse:
         return await self._calls.poll_repair(current().caller.name, request)
 
-    async def FinishRepair(self, request: pb.FinishRepairRequest, context: Any) -> pb.FinishRepairResponse:
+    async def FinishRepair(self, request: pb.FinishRepairRequest, context: object) -> pb.FinishRepairResponse:
         return await self._calls.finish_repair(current().caller.name, request)
 
-    async def GetChunkDigests(self, request: pb.GetChunkDigestsRequest, context: Any) -> pb.GetChunkDigestsResponse:
+    async def GetChunkDigests(self, request: pb.GetChunkDigestsRequest, context: object) -> pb.GetChunkDigestsResponse:
         return await self._calls.get_chunk_digests(current().caller.name, request)
 
-    async def CompareChunks(self, request: pb.CompareChunksRequest, context: Any) -> pb.CompareChunksResponse:
+    async def CompareChunks(self, request: pb.CompareChunksRequest, context: object) -> pb.CompareChunksResponse:
         return await self._calls.compare_chunks(current().caller.name, request)
 
-    async def ReportChunks(self, request: pb.ReportChunksRequest, context: Any) -> pb.ReportChunksResponse:
+    async def ReportChunks(self, request: pb.ReportChunksRequest, context: object) -> pb.ReportChunksResponse:
         return await self._calls.report_chunks(current().caller.name, request)
 
     async def _request(self, command: RequestMaintenance) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 from cloudless.coordinator.storage.repair.planning import Copy
 from cloudless.coordinator.tables.view import View
@@ -82,7 +82,7 @@ def held_rows(view: View, node_id: str, names: Sequence[bytes]) -> list[Copy]:
     ]
 
 
-def _chunks(view: View, condition: str, parameters: Iterable[Any]) -> dict[bytes, Chunk]:
+def _chunks(view: View, condition: str, parameters: Iterable[object]) -> dict[bytes, Chunk]:
     found: dict[bytes, Chunk] = {}
     values = tuple(parameters)
     for name, bucket, size in view.query(f"{_REFERENCES} WHERE {condition} GROUP BY chunk, bucket", values):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import bucket_pb2
 from cloudless.api.v1 import bucket_snapshot_pb2 as pb
@@ -35,7 +35,7 @@ class BucketSnapshots:
         self._envelope = Envelope.of(backend.keyring)
 
     async def RequestBucketSnapshot(
-        self, request: pb.RequestBucketSnapshotRequest, context: Any
+        self, request: pb.RequestBucketSnapshotRequest, context: object
     ) -> pb.RequestBucketSnapshotResponse:
         namespace, name = namespace_or_default(request.namespace), request.name[:80]
 
@@ -54,7 +54,7 @@ class BucketSnapshots:
         return pb.RequestBucketSnapshotResponse()
 
     async def BeginBucketSnapshot(
-        self, request: pb.BeginBucketSnapshotRequest, context: Any
+        self, request: pb.BeginBucketSnapshotRequest, context: object
     ) -> pb.BeginBucketSnapshotResponse:
         backend, node_id = self._backend, current().caller.name
         await backend.store.read_barrier()
@@ -88,7 +88,7 @@ class BucketSnapshots:
         )
 
     async def ReportBucketSnapshot(
-        self, request: pb.ReportBucketSnapshotRequest, context: Any
+        self, request: pb.ReportBucketSnapshotRequest, context: object
     ) -> pb.ReportBucketSnapshotResponse:
         backend, node_id = self._backend, current().caller.name
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import generation_pb2 as pb
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, in_namespace, namespace_or_default, operate
@@ -17,7 +17,7 @@ from cloudless.resources.volume.model import is_external
 
 
 class Generations(BaseHandlers):
-    async def AcceptOlderNode(self, request: pb.AcceptOlderNodeRequest, context: Any) -> pb.AcceptOlderNodeResponse:
+    async def AcceptOlderNode(self, request: pb.AcceptOlderNodeRequest, context: object) -> pb.AcceptOlderNodeResponse:
         backend = self._backend
         refuse_violations(validate_name(required(request.id, "id"), "id"))
         await backend.store.read_barrier()
@@ -36,7 +36,7 @@ class Generations(BaseHandlers):
         return pb.AcceptOlderNodeResponse(volumes=[f"{each.namespace}/{each.name}" for each in used])
 
     async def AcceptOlderVolume(
-        self, request: pb.AcceptOlderVolumeRequest, context: Any
+        self, request: pb.AcceptOlderVolumeRequest, context: object
     ) -> pb.AcceptOlderVolumeResponse:
         namespace = namespace_or_default(request.namespace)
         refuse_violations(validate_metadata(Metadata(request.name, namespace), dotted=True))

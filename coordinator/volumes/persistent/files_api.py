@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1 import volume_files_pb2 as pb
@@ -51,7 +51,7 @@ async def compare(
     raise FailedPrecondition(f"node {node_id} runs an earlier release; upgrade it", reason="NotCompared")
 
 
-def stored_files(state: State, envelope: Envelope, namespace: str, kind: str, name: str) -> Any:
+def stored_files(state: State, envelope: Envelope, namespace: str, kind: str, name: str) -> object:
     """Implements `deploy.mounted_files.Lookup`. Raises CloudlessError."""
     if kind == "Secret":
         sealed = state.table(SecretRecord).get((namespace, name))
@@ -62,7 +62,7 @@ def stored_files(state: State, envelope: Envelope, namespace: str, kind: str, na
 
 class VolumeFiles(BaseHandlers):
     async def CompareVolumeFiles(
-        self, request: pb.CompareVolumeFilesRequest, context: Any
+        self, request: pb.CompareVolumeFilesRequest, context: object
     ) -> pb.CompareVolumeFilesResponse:
         volume = self._backend.state.table(PersistentVolume).get(
             (namespace_or_default(request.namespace), request.name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import protection_pb2 as pb
 from cloudless.coordinator.rpc.access import ANY_USER, CLUSTER_ADMIN, in_filter, view_visible
@@ -13,12 +13,12 @@ from cloudless.coordinator.volumes.protection.unmanaged_api import UnmanagedData
 
 
 class Protection(UnmanagedData):
-    async def GetProtection(self, request: pb.GetProtectionRequest, context: Any) -> pb.GetProtectionResponse:
+    async def GetProtection(self, request: pb.GetProtectionRequest, context: object) -> pb.GetProtectionResponse:
         copies = protection_of(self._backend.state).copies
         return pb.GetProtectionResponse() if copies is None else pb.GetProtectionResponse(copies=copies)
 
     async def PutDefaultProtection(
-        self, request: pb.PutDefaultProtectionRequest, context: Any
+        self, request: pb.PutDefaultProtectionRequest, context: object
     ) -> pb.PutDefaultProtectionResponse:
         result = await self._backend.write(SetDefaultProtection(request.copies))
         return pb.PutDefaultProtectionResponse(changed=result.changed)

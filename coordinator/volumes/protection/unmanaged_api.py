@@ -27,7 +27,7 @@ _answers: Final[WeakKeyDictionary[Any, tuple[int, NodeReports]]] = WeakKeyDictio
 
 class UnmanagedData(BaseHandlers):
     async def ListUnmanagedData(
-        self, request: pb.ListUnmanagedDataRequest, context: Any
+        self, request: pb.ListUnmanagedDataRequest, context: object
     ) -> pb.ListUnmanagedDataResponse:
         state, caller = self._backend.state, current().caller
         found = await asyncio.to_thread(lambda: list(unmanaged.host_paths(state)))

@@ -7,7 +7,7 @@ import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import aclosing, suppress
-from typing import Any, Final
+from typing import Final
 
 from google.protobuf.message import DecodeError
 
@@ -66,7 +66,7 @@ def _note_snapshot(request: pb.ListSnapshotFilesRequest | pb.ReadSnapshotPathReq
 
 class SnapshotFiles(BaseHandlers):
     async def ListSnapshotFiles(
-        self, request: pb.ListSnapshotFilesRequest, context: Any
+        self, request: pb.ListSnapshotFilesRequest, context: object
     ) -> pb.ListSnapshotFilesResponse:
         if not re.fullmatch("[0-9]{0,9}", request.page_token):
             raise InvalidArgument("the page token is not from this listing", reason="BadPageToken")
@@ -86,7 +86,7 @@ class SnapshotFiles(BaseHandlers):
         return response
 
     async def ReadSnapshotPath(
-        self, request: pb.ReadSnapshotPathRequest, context: Any
+        self, request: pb.ReadSnapshotPathRequest, context: object
     ) -> AsyncIterator[pb.ReadSnapshotPathResponse]:
         _note_snapshot(request)
         async with aclosing(self._read(request, pb.SnapshotFilesOpen(read=request))) as pieces:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
@@ -33,7 +33,7 @@ class ScrubVolumeRequest:
 
 
 class Scrubs(BaseHandlers):
-    async def ScrubVolume(self, request: pb.ScrubVolumeRequest, context: Any) -> pb.ScrubVolumeResponse:
+    async def ScrubVolume(self, request: pb.ScrubVolumeRequest, context: object) -> pb.ScrubVolumeResponse:
         asked = from_proto(request, ScrubVolumeRequest)
         namespace, action = namespace_or_default(asked.namespace), asked.action or ScrubAction.SCRUB
         refuse_violations(validate_metadata(Metadata(asked.name, namespace), dotted=True))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 import re
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 from prometheus_client import Counter
@@ -82,7 +82,7 @@ class VolumeTasks:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
-    async def OpenVolumeTask(self, request: pb.OpenVolumeTaskRequest, context: Any) -> pb.OpenVolumeTaskResponse:
+    async def OpenVolumeTask(self, request: pb.OpenVolumeTaskRequest, context: object) -> pb.OpenVolumeTaskResponse:
         state = self._backend.state
         assigned = results.assigned_task(state, current().caller.name, request.task_id)
         namespace, name = assigned.key[0], assigned.task.repository
@@ -108,7 +108,9 @@ class VolumeTasks:
                 remedy="take a new snapshot",
             )
 
-    async def ReportVolumeTask(self, request: pb.ReportVolumeTaskRequest, context: Any) -> pb.ReportVolumeTaskResponse:
+    async def ReportVolumeTask(
+        self, request: pb.ReportVolumeTaskRequest, context: object
+    ) -> pb.ReportVolumeTaskResponse:
         backend, node_id, status = self._backend, current().caller.name, from_proto(request.status, VolumeTaskStatus)
         verb = _verb(results.assigned_task(backend.state, node_id, status.task_id))
         if status.reason == "HookFailed":

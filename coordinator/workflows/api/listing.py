@@ -57,7 +57,7 @@ class RunFilter:
     since_ms: int = 0
     until_ms: int = 0
 
-    def sql(self) -> tuple[str, list[Any]]:
+    def sql(self) -> tuple[str, list[object]]:
         """A condition whose first parameter, the namespace, the caller adds."""
         # Few runs are live, so their index is the better one; the plus keeps SQLite from the others.
         live = bool(self.phases) and not any(phase.finished for phase in self.phases)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import convert, workflow_pb2
 from cloudless.coordinator.workflows.api import operations
@@ -244,7 +244,7 @@ async def complete(
     return await _act(engine, target, choice, person, decide, checks_form=not ignore_form)
 
 
-def decision(given: Any, comment: str, *, actor: str) -> dict[str, Any]:
+def decision(given: object, comment: str, *, actor: str) -> dict[str, object]:
     """Returns the output of an approval for an answer. Raises InvalidArgument."""
     if not isinstance(given, dict) or not isinstance(given.get("approved"), bool) or given.keys() - _DECIDED:
         raise InvalidArgument(

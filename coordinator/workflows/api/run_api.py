@@ -74,7 +74,7 @@ class RunService:
         done = await operations.start(self._engine, start, version=request.version, repeat=repeat)
         return pb.StartWorkflowRunResponse(run=await _brief(done), created=not (start.key and done.repeated))
 
-    async def GetWorkflowRun(self, request: pb.GetWorkflowRunRequest, _: Any) -> pb.GetWorkflowRunResponse:
+    async def GetWorkflowRun(self, request: pb.GetWorkflowRunRequest, _: object) -> pb.GetWorkflowRunResponse:
         namespace = namespace_or_default(request.namespace)
         run, progress = await reading.load_with_progress(self._engine, namespace, request.id)
         return pb.GetWorkflowRunResponse(
@@ -111,7 +111,7 @@ class RunService:
         return response
 
     async def WatchWorkflowRun(
-        self, request: pb.WatchWorkflowRunRequest, _: Any
+        self, request: pb.WatchWorkflowRunRequest, _: object
     ) -> AsyncIterator[pb.WatchWorkflowRunResponse]:
         namespace = namespace_or_default(request.namespace)
         if request.outcome_only:
@@ -142,7 +142,7 @@ class RunService:
         )
 
     async def GetWorkflowRunContext(
-        self, request: pb.GetWorkflowRunContextRequest, _: Any
+        self, request: pb.GetWorkflowRunContextRequest, _: object
     ) -> pb.GetWorkflowRunContextResponse:
         version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.id)
         share, graph = version.namespace, graph_of(version)
@@ -151,7 +151,7 @@ class RunService:
             context.scopes_json = await work_pool.compute(share, views.scopes, graph, run)
         return context
 
-    async def CancelWorkflowRun(self, request: pb.CancelWorkflowRunRequest, _: Any) -> pb.CancelWorkflowRunResponse:
+    async def CancelWorkflowRun(self, request: pb.CancelWorkflowRunRequest, _: object) -> pb.CancelWorkflowRunResponse:
         target = self._target(request)
         phase = _phase(request.phase or Phase.CANCELLED, [each for each in Phase if each.finished])
         event = events.Cancel(request.reason, phase, stops_exit=True, actor=target.actor)
@@ -163,7 +163,9 @@ class RunService:
         done = await operations.rerun(self._engine, target, event, latest=request.latest)
         return pb.RerunWorkflowRunResponse(run=await _brief(done))
 
-    async def MigrateWorkflowRun(self, request: pb.MigrateWorkflowRunRequest, _: Any) -> pb.MigrateWorkflowRunResponse:
+    async def MigrateWorkflowRun(
+        self, request: pb.MigrateWorkflowRunRequest, _: object
+    ) -> pb.MigrateWorkflowRunResponse:
         done = await operations.migrate(self._engine, self._target(request))
         return pb.MigrateWorkflowRunResponse(run=await _brief(done))
 
@@ -178,7 +180,7 @@ class RunService:
         shown = await work_pool.compute(current().caller.share, views.incidents, found)
         return pb.ListIncidentsResponse(incidents=shown, next_page_token=next_page_token)
 
-    async def ResolveIncident(self, request: pb.ResolveIncidentRequest, _: Any) -> pb.ResolveIncidentResponse:
+    async def ResolveIncident(self, request: pb.ResolveIncidentRequest, _: object) -> pb.ResolveIncidentResponse:
         action: Any = request.action or "retry"
         if action not in ("retry", "skip", "fail"):
             raise InvalidArgument(f"the action must be retry, skip or fail, not {action[:40]!r}", reason="BadValue")
@@ -193,7 +195,7 @@ class RunService:
         return pb.ResolveIncidentResponse(run=await _brief(done), resolved=int(done.answer))
 
     async def SetWorkflowRunVariables(
-        self, request: pb.SetWorkflowRunVariablesRequest, _: Any
+        self, request: pb.SetWorkflowRunVariablesRequest, _: object
     ) -> pb.SetWorkflowRunVariablesResponse:
         target = self._target(request)
         variables = await canonical_json(request.namespace, request.variables_json, "the variables")

@@ -126,7 +126,7 @@ class HumanTaskService:
                 task.headers.update(work.headers if work else {})
         return pb.ListHumanTasksResponse(tasks=tasks, next_page_token=next_page_token)
 
-    async def GetHumanTask(self, request: pb.GetHumanTaskRequest, _: Any) -> pb.GetHumanTaskResponse:
+    async def GetHumanTask(self, request: pb.GetHumanTaskRequest, _: object) -> pb.GetHumanTaskResponse:
         version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.run_id)
         graph = graph_of(version)
         task = await _shown(graph, run, _choice(request).of(graph, run, person_in(version.namespace)))
@@ -139,22 +139,22 @@ class HumanTaskService:
             task.process.form = await work_pool.run(version.namespace, _camunda_form, version.spec, dict(task.headers))
         return pb.GetHumanTaskResponse(task=task)
 
-    async def ClaimHumanTask(self, request: pb.ClaimHumanTaskRequest, _: Any) -> pb.ClaimHumanTaskResponse:
+    async def ClaimHumanTask(self, request: pb.ClaimHumanTaskRequest, _: object) -> pb.ClaimHumanTaskResponse:
         done = await people.claim(self._engine, *self._acting(request), assignee=request.assignee, force=request.force)
         return pb.ClaimHumanTaskResponse(task=await _task_of(done))
 
-    async def ReleaseHumanTask(self, request: pb.ReleaseHumanTaskRequest, _: Any) -> pb.ReleaseHumanTaskResponse:
+    async def ReleaseHumanTask(self, request: pb.ReleaseHumanTaskRequest, _: object) -> pb.ReleaseHumanTaskResponse:
         done = await people.release(self._engine, *self._acting(request))
         return pb.ReleaseHumanTaskResponse(task=await _task_of(done))
 
-    async def CompleteHumanTask(self, request: pb.CompleteHumanTaskRequest, _: Any) -> pb.CompleteHumanTaskResponse:
+    async def CompleteHumanTask(self, request: pb.CompleteHumanTaskRequest, _: object) -> pb.CompleteHumanTaskResponse:
         output = await canonical_json(request.namespace, request.output_json, "the output")
         done = await people.complete(
             self._engine, *self._acting(request), output, request.comment, ignore_form=request.ignore_form
         )
         return pb.CompleteHumanTaskResponse(step=done.answer.partition(" ")[2], phase=done.run.header.phase.value)
 
-    async def DecideHumanTask(self, request: pb.DecideHumanTaskRequest, _: Any) -> pb.DecideHumanTaskResponse:
+    async def DecideHumanTask(self, request: pb.DecideHumanTaskRequest, _: object) -> pb.DecideHumanTaskResponse:
         if not request.HasField("approved"):
             raise InvalidArgument("approved is required: true or false", reason="FieldRequired")
         note_for_audit(detail="approved" if request.approved else "rejected")
@@ -205,13 +205,13 @@ class WorkerService:
                 tasks.append(task)
         return tasks
 
-    async def RenewTask(self, request: pb.RenewTaskRequest, _: Any) -> pb.RenewTaskResponse:
+    async def RenewTask(self, request: pb.RenewTaskRequest, _: object) -> pb.RenewTaskResponse:
         retries = _optional(request, "retries", RETRIES_MAX)
         lease_ms = in_range(request.lease_ms, "lease_ms", LEASE_MS_MAX) or (LEASE_MS if retries is None else 0)
         until_ms = await workers.renew(self._engine, _attempt(request), lease_ms=lease_ms, retries=retries)
         return pb.RenewTaskResponse(lease_until_ms=until_ms)
 
-    async def CompleteTask(self, request: pb.CompleteTaskRequest, _: Any) -> pb.CompleteTaskResponse:
+    async def CompleteTask(self, request: pb.CompleteTaskRequest, _: object) -> pb.CompleteTaskResponse:
         task, then = _attempt(request), None
         if request.HasField("next"):
             if request.next.namespace not in ("", task.namespace) or request.next.wait_ms:
@@ -223,7 +223,7 @@ class WorkerService:
         rejection = "" if failure is None or failure.code == NOT_READY else f"{failure.code}: {failure.message}"
         return pb.CompleteTaskResponse(tasks=await self._tasks(leased), rejection=rejection)
 
-    async def FailTask(self, request: pb.FailTaskRequest, _: Any) -> pb.FailTaskResponse:
+    async def FailTask(self, request: pb.FailTaskRequest, _: object) -> pb.FailTaskResponse:
         task = _attempt(request)
         if request.business and (request.HasField("retries") or request.HasField("delay_ms")):
             raise InvalidArgument(

@@ -225,7 +225,7 @@ def scopes(graph: Graph, run: Run) -> str:
     return json_values.encode(found)
 
 
-def _result(run: Run, owner: int, node: Node, mask: Mask) -> dict[str, Any]:
+def _result(run: Run, owner: int, node: Node, mask: Mask) -> dict[str, object]:
     def value(prefix: str) -> Any:
         return json_values.decode(mask.json(run.value(owner, prefix + node.id) or json_values.NULL))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import visit_pb2 as pb
@@ -100,7 +100,7 @@ class StepVisitService:
     def __init__(self, backend: Backend) -> None:
         self._engine = engine_of(backend)
 
-    async def ListStepVisits(self, request: pb.ListStepVisitsRequest, _: Any) -> pb.ListStepVisitsResponse:
+    async def ListStepVisits(self, request: pb.ListStepVisitsRequest, _: object) -> pb.ListStepVisitsResponse:
         if request.executor not in ("", NONE, *Executor):
             raise InvalidArgument(f"executor must be one of {', '.join(Executor)} or {NONE}", reason="BadValue")
         if len(request.variables) > VARIABLES_MAX:

@@ -62,24 +62,24 @@ class Artifacts:
         namespace = namespace_or_default(request.namespace)
         return _scope(self._backend.state, namespace, required(request.workflow, "workflow"))
 
-    async def PutArtifact(self, request: pb.PutArtifactRequest, context: Any) -> pb.PutArtifactResponse:
+    async def PutArtifact(self, request: pb.PutArtifactRequest, context: object) -> pb.PutArtifactResponse:
         await self._copies.put(self._named(request), request, is_input=True)
         return pb.PutArtifactResponse()
 
-    async def GetArtifact(self, request: pb.GetArtifactRequest, context: Any) -> pb.GetArtifactResponse:
+    async def GetArtifact(self, request: pb.GetArtifactRequest, context: object) -> pb.GetArtifactResponse:
         return pb.GetArtifactResponse(data=await self._copies.get(self._named(request), request))
 
-    async def DeleteArtifacts(self, request: pb.DeleteArtifactsRequest, context: Any) -> pb.DeleteArtifactsResponse:
+    async def DeleteArtifacts(self, request: pb.DeleteArtifactsRequest, context: object) -> pb.DeleteArtifactsResponse:
         await self._copies.delete(self._named(request), _few(request))
         return pb.DeleteArtifactsResponse()
 
-    async def OfferArtifacts(self, request: pb.OfferArtifactsRequest, context: Any) -> pb.OfferArtifactsResponse:
+    async def OfferArtifacts(self, request: pb.OfferArtifactsRequest, context: object) -> pb.OfferArtifactsResponse:
         scope, request.offer.node = self._named(request), ""
         await self._copies.offer(scope, request.offer)
         return pb.OfferArtifactsResponse(wanted=await self._copies.board.take_wanted(scope, wait_ms=request.wait_ms))
 
     async def UseReplicaArtifact(
-        self, request: pb.UseReplicaArtifactRequest, context: Any
+        self, request: pb.UseReplicaArtifactRequest, context: object
     ) -> pb.UseReplicaArtifactResponse:
         scope, group = await self._reach(request.replica_id)
         if request.HasField("offer") and not group:
@@ -123,13 +123,13 @@ class Artifacts:
         return checkpoints.of_replica(engine_of(self._backend), current().caller.name, replica_id)
 
     async def GetStepCheckpoint(
-        self, request: pb.GetStepCheckpointRequest, context: Any
+        self, request: pb.GetStepCheckpointRequest, context: object
     ) -> pb.GetStepCheckpointResponse:
         await self._backend.store.read_barrier()
         return pb.GetStepCheckpointResponse(checkpoint=self._checkpoint(request.replica_id).span)
 
     async def SaveStepCheckpoint(
-        self, request: pb.SaveStepCheckpointRequest, context: Any
+        self, request: pb.SaveStepCheckpointRequest, context: object
     ) -> pb.SaveStepCheckpointResponse:
         await self._backend.store.read_barrier()
         step, new = self._checkpoint(request.replica_id), Span.parse(request.checkpoint)
@@ -140,7 +140,9 @@ class Artifacts:
             await self._copies.delete(step.scope, pb.DeleteArtifactsRequest(names=[old]))
         return pb.SaveStepCheckpointResponse()
 
-    async def UseLocalArtifact(self, request: pb.UseLocalArtifactRequest, context: Any) -> pb.UseLocalArtifactResponse:
+    async def UseLocalArtifact(
+        self, request: pb.UseLocalArtifactRequest, context: object
+    ) -> pb.UseLocalArtifactResponse:
         is_input = not request.put.name.startswith(NODE_GROUP_PREFIX)
         return pb.UseLocalArtifactResponse(data=await self._copies.locally(request, is_input=is_input))
 

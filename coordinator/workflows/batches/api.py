@@ -8,7 +8,7 @@ import itertools
 import weakref
 from collections import Counter, OrderedDict
 from collections.abc import Collection
-from typing import Any, Final
+from typing import Final
 
 from prometheus_client import Counter as Metric
 
@@ -167,13 +167,15 @@ class Batches:
         self._engine = engine_of(backend)
         self._exchanges = Exchanges(self._engine)
 
-    async def ExchangeItems(self, request: pb.ExchangeItemsRequest, context: Any) -> pb.ExchangeItemsResponse:
+    async def ExchangeItems(self, request: pb.ExchangeItemsRequest, context: object) -> pb.ExchangeItemsResponse:
         return await self._exchanges.exchange(current().caller.name, request)
 
-    async def ListBatchNodes(self, request: pb.ListBatchNodesRequest, context: Any) -> pb.ListBatchNodesResponse:
+    async def ListBatchNodes(self, request: pb.ListBatchNodesRequest, context: object) -> pb.ListBatchNodesResponse:
         return await survey(self._engine, request)
 
-    async def ListBatchObjects(self, request: pb.ListBatchObjectsRequest, context: Any) -> pb.ListBatchObjectsResponse:
+    async def ListBatchObjects(
+        self, request: pb.ListBatchObjectsRequest, context: object
+    ) -> pb.ListBatchObjectsResponse:
         store, key = self._engine.store, (namespace_or_default(request.namespace), required(request.bucket, "bucket"))
         if (bucket := store.snapshot.state.table(Bucket).get(key)) is None or is_internal(request.bucket):
             what = f"namespace {key[0]} has no bucket {key[1][:70]}"

@@ -35,7 +35,7 @@ class Inference:
         self._engine = engine_of(backend)
         self._watches = Watches(self._engine)
 
-    async def Infer(self, request: pb.InferRequest, context: Any) -> pb.InferResponse:
+    async def Infer(self, request: pb.InferRequest, context: object) -> pb.InferResponse:
         """A call that ends early leaves its run going; a repeat with its request id waits for the same run."""
         namespace, workflow = namespace_or_default(request.namespace), required(request.workflow, "workflow")
         await self._engine.store.read_barrier()
@@ -107,7 +107,7 @@ def _input(request: pb.InferRequest, provider: str) -> str:
     return json_values.checked(given, "the request")
 
 
-def _count(value: Any) -> int:
+def _count(value: object) -> int:
     return value if isinstance(value, int) and 0 <= value < 2**63 else 0
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from prometheus_client import Counter
 
@@ -49,7 +49,9 @@ class BuiltinTasks:
         self._backend = backend
         self._engine = engine_of(backend)
 
-    async def PollBuiltinTasks(self, request: pb.PollBuiltinTasksRequest, context: Any) -> pb.PollBuiltinTasksResponse:
+    async def PollBuiltinTasks(
+        self, request: pb.PollBuiltinTasksRequest, context: object
+    ) -> pb.PollBuiltinTasksResponse:
         caller = current().caller
         poll = Poll((BUILTIN, caller.claims), caller.name, LEASE_MS, _within(request.limit, 1, TASKS_MAX), caller.actor)
         leased = await self._engine.polls.poll(poll, _within(request.wait_ms, 0, WAIT_MS_MAX) / 1000)
@@ -64,7 +66,7 @@ class BuiltinTasks:
         return task
 
     async def GetBuiltinTaskSecrets(
-        self, request: pb.GetBuiltinTaskSecretsRequest, context: Any
+        self, request: pb.GetBuiltinTaskSecretsRequest, context: object
     ) -> pb.GetBuiltinTaskSecretsResponse:
         """The names come from the run's version of the graph, where no template can reach them."""
         caller = current().caller
@@ -89,12 +91,14 @@ class BuiltinTasks:
             values[ANSWER_CODE] = code.encode()
         return pb.GetBuiltinTaskSecretsResponse(values=values)
 
-    async def RenewBuiltinTask(self, request: pb.RenewBuiltinTaskRequest, context: Any) -> pb.RenewBuiltinTaskResponse:
+    async def RenewBuiltinTask(
+        self, request: pb.RenewBuiltinTaskRequest, context: object
+    ) -> pb.RenewBuiltinTaskResponse:
         await self._send(request.task, events.Renew(request.task.token, request.task.attempt, LEASE_MS))
         return pb.RenewBuiltinTaskResponse()
 
     async def SettleBuiltinTask(
-        self, request: pb.SettleBuiltinTaskRequest, context: Any
+        self, request: pb.SettleBuiltinTaskRequest, context: object
     ) -> pb.SettleBuiltinTaskResponse:
         info = json_values.canonical(request.info_json, "info")
         if len(info) > INFO_BYTES_MAX or not isinstance(counts := json_values.decode(info) or {}, dict):

@@ -66,7 +66,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         return render
 
     async def ListWorkflowVersions(
-        self, request: pb.ListWorkflowVersionsRequest, context: Any
+        self, request: pb.ListWorkflowVersionsRequest, context: object
     ) -> pb.ListWorkflowVersionsResponse:
         namespace, name = self.key(request)
         token = request.page_token or str(_NEWEST)
@@ -90,7 +90,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         )
 
     async def GetWorkflowVersion(
-        self, request: pb.GetWorkflowVersionRequest, context: Any
+        self, request: pb.GetWorkflowVersionRequest, context: object
     ) -> pb.GetWorkflowVersionResponse:
         generation, uid = request.generation, request.version
         # A uid is unique, so it needs no name.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import webhook_pb2 as pb
@@ -35,7 +35,7 @@ class Webhooks:
         self._backend, self._engine = backend, engine_of(backend)
         self._catalog = loop.catalog_of(self._engine)
 
-    async def CallWebhook(self, request: pb.CallWebhookRequest, context: Any) -> pb.CallWebhookResponse:
+    async def CallWebhook(self, request: pb.CallWebhookRequest, context: object) -> pb.CallWebhookResponse:
         await self._backend.store.read_barrier()
         if not (found := await self._find(request.namespace, request.call)):
             remedy = "`cloudlessctl workflow validate FILE` lists those of a process"
@@ -44,7 +44,7 @@ class Webhooks:
         return pb.CallWebhookResponse(reply=await self._serve(found, request.call, current().caller.actor))
 
     async def CallPublicWebhook(
-        self, request: pb.CallPublicWebhookRequest, context: Any
+        self, request: pb.CallPublicWebhookRequest, context: object
     ) -> pb.CallPublicWebhookResponse:
         call = request.call
         found = [each for each in await self._find(request.namespace, call) if await self._admits(*each, call)]
@@ -98,7 +98,7 @@ class Webhooks:
 
     async def _activate(
         self, version: WorkflowVersion, hook: Webhook, given: requests.Activation, actor: str
-    ) -> dict[str, Any]:
+    ) -> dict[str, object]:
         if not hook.message:
             request = starts.StartRequest(version.namespace, version.name, given.payload, actor, "webhook")
             return {"processInstanceKey": (await self._engine.start(request))[0]}

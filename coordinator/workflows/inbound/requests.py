@@ -95,7 +95,7 @@ def decide(hook: Webhook, call: pb.WebhookCall, now_ms: int) -> Activation | pb.
     return Activation(request, json_values.checked(variables, "the variables"), key, message_id)
 
 
-def reply(hook: Webhook, activation: Activation, correlation: Mapping[str, Any], now_ms: int) -> pb.WebhookReply:
+def reply(hook: Webhook, activation: Activation, correlation: Mapping[str, object], now_ms: int) -> pb.WebhookReply:
     """The process has been told, so a failure here must not make the caller repeat its request."""
     seen = {"request": activation.request, "correlation": correlation}
     try:
@@ -104,7 +104,7 @@ def reply(hook: Webhook, activation: Activation, correlation: Mapping[str, Any],
         return _refusal(200, "ExpressionFailed", f"the response expression: {error}")
 
 
-def _reply(value: Any) -> pb.WebhookReply:
+def _reply(value: object) -> pb.WebhookReply:
     if not isinstance(value, dict) or (status := value.get("statusCode") or 200) not in range(200, 600):
         raise ExpressionError("a response is a context with a body, and a statusCode from 200 to 599")
     return pb.WebhookReply(status=int(status), body_json=json_values.encode(value.get("body")))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import step_job_pb2 as pb
 from cloudless.api.v1.convert import from_proto
@@ -27,11 +27,13 @@ _BEGIN_WAIT_S: Final = 3.0  # below a node's timeout for the call
 
 
 class StepJobs(BaseHandlers):
-    async def GetStepLogs(self, request: pb.GetStepLogsRequest, context: Any) -> AsyncIterator[pb.GetStepLogsResponse]:
+    async def GetStepLogs(
+        self, request: pb.GetStepLogsRequest, context: object
+    ) -> AsyncIterator[pb.GetStepLogsResponse]:
         async for response in logs.step_logs(self._backend, request):
             yield response
 
-    async def GetStepInput(self, request: pb.GetStepInputRequest, context: Any) -> pb.GetStepInputResponse:
+    async def GetStepInput(self, request: pb.GetStepInputRequest, context: object) -> pb.GetStepInputResponse:
         node_id = await self._node(request)
         replica, step = await self._begun(node_id, request.replica_id)
         engine = engine_of(self._backend)
@@ -42,11 +44,13 @@ class StepJobs(BaseHandlers):
         text, files = await inputs.of_job(engine, *attempt)
         return pb.GetStepInputResponse(input=text, files=files)
 
-    async def ReportStepResult(self, request: pb.ReportStepResultRequest, context: Any) -> pb.ReportStepResultResponse:
+    async def ReportStepResult(
+        self, request: pb.ReportStepResultRequest, context: object
+    ) -> pb.ReportStepResultResponse:
         await reports.report(engine_of(self._backend), await self._node(request), from_proto(request, StepResult))
         return pb.ReportStepResultResponse()
 
-    async def SaveStepLogs(self, request: pb.SaveStepLogsRequest, context: Any) -> pb.SaveStepLogsResponse:
+    async def SaveStepLogs(self, request: pb.SaveStepLogsRequest, context: object) -> pb.SaveStepLogsResponse:
         node_id, sent = await self._node(request), [from_proto(each, StepLog) for each in request.logs]
         await self._backend.write(reports.logs_entry(self._backend.state, node_id, request.replica_id, sent))
         return pb.SaveStepLogsResponse()

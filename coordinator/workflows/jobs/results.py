@@ -100,7 +100,7 @@ def _output(step: StepAttempt, result: StepResult) -> tuple[str, Failure | None]
         return json_values.NULL, Failure(error.reason, error.message)
 
 
-def _details(output: str) -> dict[str, Any]:
+def _details(output: str) -> dict[str, object]:
     """What a program adds to its error stays with the attempt."""
     details = json_values.decode(output)["error"].get("details")
     fits = json_values.size(json_values.encode(details)) <= _DETAILS_BYTES_MAX

@@ -151,7 +151,9 @@ class Committer:
             if (holder := self._held.get(outcome.interruption.run_id)) is not None:
                 await holder.ended.wait()
 
-    async def _commit_deferred(self, decide: Callable[[Transaction], Any], namespace: str, read_index: int) -> Outcome:
+    async def _commit_deferred(
+        self, decide: Callable[[Transaction], object], namespace: str, read_index: int
+    ) -> Outcome:
         memo, most_results, conflicts = Memo(), 0, 0
         try:
             while conflicts < ATTEMPTS_MAX:

@@ -18,7 +18,7 @@ from cloudless.workflow.expressions.context import ExpressionError
 class Deferred(BaseException):
     """`work` takes the time, and `key` stands for its other inputs. `run_id` is the run that it advances, or 0."""
 
-    def __init__(self, key: tuple[Any, ...], work: Callable[[int], Any], run_id: int) -> None:
+    def __init__(self, key: tuple[object, ...], work: Callable[[int], object], run_id: int) -> None:
         self.key, self.work, self.run_id = key, work, run_id
 
 
@@ -35,7 +35,7 @@ class Result:
     value: Any = None
     error: Exception | None = None
 
-    def get(self) -> Any:
+    def get(self) -> object:
         if self.error is not None:
             raise self.error
         return self.value
@@ -54,5 +54,5 @@ class Memo:
     run_ids: list[int] = field(default_factory=list)  # drawn for this decision, because a start's result has its id
     ended: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def find(self, key: tuple[Any, ...]) -> Result | None:
+    def find(self, key: tuple[object, ...]) -> Result | None:
         return next((each for each in self.results if each.key == key), None)

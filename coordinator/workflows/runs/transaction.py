@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Final, TypeAlias, TypeVar, cast
 
 from cloudless.coordinator.access.core.quotas.limits import runs_limit
 from cloudless.coordinator.core.state import State
@@ -244,11 +244,11 @@ class Transaction:
         date_ms = 0 if event.origin.date_ms == self.now_ms else event.origin.date_ms
         return dataclasses.replace(event, origin=replace(event.origin, uid="", date_ms=date_ms))
 
-    def compute(self, function: Callable[..., T], *args: Any) -> T:
+    def compute(self, function: Callable[..., T], *args: object) -> T:
         """Calls a pure function that reports its work to `allowance.spend`."""
         return self._computed((function, *args), lambda _now_ms: function(*args), 0)
 
-    def _computed(self, key: tuple[Any, ...], work: Callable[[int], T], run_id: int) -> T:
+    def _computed(self, key: tuple[object, ...], work: Callable[[int], T], run_id: int) -> T:
         if self.allowance is None:
             return work(self.now_ms)
         if self._memo is not None and (found := self._memo.find(key)) is not None:

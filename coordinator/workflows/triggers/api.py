@@ -72,7 +72,7 @@ class Triggers:
         await self._backend.store.read_barrier()
         return await self._version(request)
 
-    async def GetTriggers(self, request: pb.GetTriggersRequest, context: Any) -> pb.GetTriggersResponse:
+    async def GetTriggers(self, request: pb.GetTriggersRequest, context: object) -> pb.GetTriggersResponse:
         return pb.GetTriggersResponse(triggers=await self._triggers(request))
 
     async def _triggers(
@@ -80,7 +80,7 @@ class Triggers:
     ) -> pb.WorkflowTriggers:
         return triggers_of(self._backend, await self._version(request))
 
-    async def ListPipelines(self, request: pb.ListPipelinesRequest, context: Any) -> pb.ListPipelinesResponse:
+    async def ListPipelines(self, request: pb.ListPipelinesRequest, context: object) -> pb.ListPipelinesResponse:
         caller, namespace = current().caller, namespace_or_default(request.namespace)
         size, after = listing.page_size(request), tuple(request.page_token.split("/", 1))
         await self._engine.index.settle()
@@ -108,11 +108,11 @@ class Triggers:
         token = "/".join(keys[size - 1]) if len(keys) > size else ""
         return pb.ListPipelinesResponse(pipelines=statuses.values(), next_page_token=token)
 
-    async def PauseWorkflow(self, request: pb.PauseWorkflowRequest, context: Any) -> pb.PauseWorkflowResponse:
+    async def PauseWorkflow(self, request: pb.PauseWorkflowRequest, context: object) -> pb.PauseWorkflowResponse:
         changed = await self._set_paused(request, paused=True)
         return pb.PauseWorkflowResponse(changed=changed, triggers=await self._triggers(request))
 
-    async def ResumeWorkflow(self, request: pb.ResumeWorkflowRequest, context: Any) -> pb.ResumeWorkflowResponse:
+    async def ResumeWorkflow(self, request: pb.ResumeWorkflowRequest, context: object) -> pb.ResumeWorkflowResponse:
         changed = await self._set_paused(request, paused=False)
         return pb.ResumeWorkflowResponse(changed=changed, triggers=await self._triggers(request))
 
@@ -123,7 +123,7 @@ class Triggers:
             namespace=known.namespace,
         )
 
-    async def CreateBackfill(self, request: pb.CreateBackfillRequest, context: Any) -> pb.CreateBackfillResponse:
+    async def CreateBackfill(self, request: pb.CreateBackfillRequest, context: object) -> pb.CreateBackfillResponse:
         version, options = await self._version_for_write(request), await _backfill_options(request)
         namespace = version.namespace
         if options["input"] == json_values.NULL:
@@ -151,12 +151,12 @@ class Triggers:
         )
         return pb.CreateBackfillResponse(backfill=_backfill(version, created))
 
-    async def ListBackfills(self, request: pb.ListBackfillsRequest, context: Any) -> pb.ListBackfillsResponse:
+    async def ListBackfills(self, request: pb.ListBackfillsRequest, context: object) -> pb.ListBackfillsResponse:
         version = await self._version(request)
         found = backfills.listed(self._backend.state, self._catalog, version)
         return pb.ListBackfillsResponse(backfills=[_backfill(version, each) for each in found])
 
-    async def CancelBackfill(self, request: pb.CancelBackfillRequest, context: Any) -> pb.CancelBackfillResponse:
+    async def CancelBackfill(self, request: pb.CancelBackfillRequest, context: object) -> pb.CancelBackfillResponse:
         known = await self._version_for_write(request)
         note_for_audit(detail=f"backfill={request.id}")
         cancelled = await self._engine.transact(
@@ -165,18 +165,18 @@ class Triggers:
         )
         return pb.CancelBackfillResponse(backfill=_backfill(known, cancelled))
 
-    async def ListPools(self, request: pb.ListPoolsRequest, context: Any) -> pb.ListPoolsResponse:
+    async def ListPools(self, request: pb.ListPoolsRequest, context: object) -> pb.ListPoolsResponse:
         await self._engine.index.settle()
         namespace = namespace_or_default(request.namespace)
         return pb.ListPoolsResponse(pools=pools.listed(self._backend.state, self._catalog, namespace))
 
-    async def PutPool(self, request: pb.PutPoolRequest, context: Any) -> pb.PutPoolResponse:
+    async def PutPool(self, request: pb.PutPoolRequest, context: object) -> pb.PutPoolResponse:
         if not request.HasField("slots"):  # 0 would stop the pool's tasks
             raise InvalidArgument("slots is required", reason="FieldRequired")
         note_for_audit(detail=f"slots={request.slots}")
         return pb.PutPoolResponse(changed=await self._resize(request, request.slots))
 
-    async def DeletePool(self, request: pb.DeletePoolRequest, context: Any) -> pb.DeletePoolResponse:
+    async def DeletePool(self, request: pb.DeletePoolRequest, context: object) -> pb.DeletePoolResponse:
         return pb.DeletePoolResponse(changed=await self._resize(request, None))
 
     async def _resize(self, request: pb.PutPoolRequest | pb.DeletePoolRequest, slots: int | None) -> bool:
@@ -188,7 +188,7 @@ class Triggers:
         note_for_audit(resource=f"pool/{name}")
         return changed
 
-    async def PublishMessage(self, request: pb.PublishMessageRequest, context: Any) -> pb.PublishMessageResponse:
+    async def PublishMessage(self, request: pb.PublishMessageRequest, context: object) -> pb.PublishMessageResponse:
         message = await _message(request, ttl_ms=request.ttl_ms, id=request.id, signal=request.signal)
         receipt, duplicate = await self._publish(message)
         return pb.PublishMessageResponse(
@@ -199,7 +199,9 @@ class Triggers:
             retried=duplicate and receipt.request == message.request,
         )
 
-    async def CorrelateMessage(self, request: pb.CorrelateMessageRequest, context: Any) -> pb.CorrelateMessageResponse:
+    async def CorrelateMessage(
+        self, request: pb.CorrelateMessageRequest, context: object
+    ) -> pb.CorrelateMessageResponse:
         receipt, _ = await self._publish(await _message(request, must_correlate=True))
         return pb.CorrelateMessageResponse(key=receipt.number, receivers=_receivers(receipt))
 
@@ -285,7 +287,7 @@ class Datasets:
         return lineage.Lineage(self._backend.state, loop.catalog_of(self._engine), partial(callers.lists, request))
 
     async def ListDatasets(
-        self, request: lineage_pb2.ListDatasetsRequest, context: Any
+        self, request: lineage_pb2.ListDatasetsRequest, context: object
     ) -> lineage_pb2.ListDatasetsResponse:
         size, known = listing.page_size(request), await self._lineage(request)
         names = known.names()
@@ -309,7 +311,7 @@ class Datasets:
         return known
 
     async def GetDatasetHistory(
-        self, request: lineage_pb2.GetDatasetHistoryRequest, context: Any
+        self, request: lineage_pb2.GetDatasetHistoryRequest, context: object
     ) -> lineage_pb2.GetDatasetHistoryResponse:
         writers = (await self._lineage_of_dataset(request)).writers(request.dataset)
         response = await self._engine.store.tables.read(
@@ -318,7 +320,9 @@ class Datasets:
         response.now_ms = self._engine.store.now_ms()
         return response
 
-    async def GetLineage(self, request: lineage_pb2.GetLineageRequest, context: Any) -> lineage_pb2.GetLineageResponse:
+    async def GetLineage(
+        self, request: lineage_pb2.GetLineageRequest, context: object
+    ) -> lineage_pb2.GetLineageResponse:
         if request.depth < 0:
             raise InvalidArgument("depth cannot be negative", reason="InvalidDepth")
         known, name = await self._lineage_of_dataset(request), request.dataset

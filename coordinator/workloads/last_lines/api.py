@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import last_lines_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
@@ -32,7 +32,7 @@ _QUERIES: Final = {
 
 
 class LastLinesHandlers(BaseHandlers):
-    async def GetLastLines(self, request: pb.GetLastLinesRequest, context: Any) -> pb.GetLastLinesResponse:
+    async def GetLastLines(self, request: pb.GetLastLinesRequest, context: object) -> pb.GetLastLinesResponse:
         if bool(request.replica_id) == bool(request.workload):
             raise InvalidArgument("name either a replica or a workload", reason="BadRequest")
         backend, field = self._backend, "replica_id" if request.replica_id else "workload"
@@ -43,7 +43,7 @@ class LastLinesHandlers(BaseHandlers):
         kept = (each for each in found if each.replica_id in replicas or each.saved_at_ms >= oldest_ms)
         return pb.GetLastLinesResponse(items=[to_proto(each, pb.LastLines) for each in kept])
 
-    async def SaveLastLines(self, request: pb.SaveLastLinesRequest, context: Any) -> pb.SaveLastLinesResponse:
+    async def SaveLastLines(self, request: pb.SaveLastLinesRequest, context: object) -> pb.SaveLastLinesResponse:
         backend, sent = self._backend, [from_proto(each, LastLines) for each in request.items]
         if len(sent) > ITEMS_PER_CALL or any(map(_is_too_long, sent)):
             raise InvalidArgument(f"a call may have {ITEMS_PER_CALL} texts of 4 KiB", reason="BadReport")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import sleep_pb2 as pb
 from cloudless.api.v1.session_pb2 import OpenChannel
@@ -32,7 +32,7 @@ class SleepService:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
-    async def GetTraffic(self, request: pb.GetTrafficRequest, context: Any) -> pb.GetTrafficResponse:
+    async def GetTraffic(self, request: pb.GetTrafficRequest, context: object) -> pb.GetTrafficResponse:
         state, namespace = self._backend.state, access.namespace_or_default(request.namespace)
         names, groups = set(request.workloads[:_WORKLOADS_MAX]), groups_of(state, Selection(state))
         group = next((each for each in groups if each.namespace == namespace and names & set(each.names)), None)

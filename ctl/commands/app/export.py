@@ -103,7 +103,7 @@ def export(
 
 
 def files_of(
-    source: app_pb2.AppSource, manifests: Mapping[str, Any], *, has_variables: bool
+    source: app_pb2.AppSource, manifests: Mapping[str, object], *, has_variables: bool
 ) -> dict[PurePosixPath, File]:
     from cloudless.ctl.commands.app.docker_project import VARIABLES, File, inside
     from cloudless.manifest.foreign.compose.files.dotenv import dotenv

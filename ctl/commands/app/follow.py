@@ -31,7 +31,7 @@ _FILE_BYTES_MAX: Final = 256 * 2**10
 _RESETTABLE: Final = ("branch", "tag", "path", "files", "profiles", "username", "host_keys", "builder_image")
 
 
-def _text(flag: str, metavar: str, help: str) -> Any:
+def _text(flag: str, metavar: str, help: str) -> object:
     return typer.Option(flag, metavar=metavar, help=help, show_default=False)
 
 

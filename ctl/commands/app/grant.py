@@ -24,7 +24,7 @@ Name = Annotated[str, typer.Argument(metavar="NAME", help="An app, a Compose pro
 _NODE: Final[dict[str, Any]] = {"metavar": "NODE", "autocompletion": options.names_of("node")}
 
 
-def _list(flag: str, metavar: str, text: str) -> Any:
+def _list(flag: str, metavar: str, text: str) -> object:
     return typer.Option(flag, metavar=metavar, help=f"{text}; repeatable.")
 
 

@@ -71,7 +71,7 @@ def diff(
     return int(bool(lines))
 
 
-def _compared(app: App, found: app_pb2.GetAppContentResponse) -> dict[str, Any]:
+def _compared(app: App, found: app_pb2.GetAppContentResponse) -> dict[str, object]:
     return contents.manifests(app, found.content) | {"images": dict(sorted(found.revision.images.items()))}
 
 

@@ -42,7 +42,7 @@ def _camel(name: str) -> str:
     return first + "".join(map(str.capitalize, rest))
 
 
-def plain(item: Item) -> dict[str, Any]:
+def plain(item: Item) -> dict[str, object]:
     cls: Any = type(item)
     return {key: getattr(item, name) for key, name, _ in _fields(cls)}
 

@@ -38,7 +38,7 @@ class Login:
             raise _unreadable(f"the login for {self.server} in {self.file} is malformed")
         return data if found else None
 
-    def _from_helper(self, environment: Mapping[str, str]) -> Mapping[str, Any]:
+    def _from_helper(self, environment: Mapping[str, str]) -> Mapping[str, object]:
         """Its output is never shown, because it may hold the password."""
         if not re.fullmatch(r"[\w.-]+", self.helper):
             raise _unreadable(f"{self.file} names an invalid credential helper")
@@ -69,7 +69,7 @@ def find(environment: Mapping[str, str], registry: str) -> Iterator[Login]:
             yield Login(file, server, helper, bool(auths or helpers), auths)
 
 
-def _of_registry(section: Any, registry: str) -> dict[str, Any]:
+def _of_registry(section: Any, registry: str) -> dict[str, object]:
     """Docker keeps the tokens of a Hub account below the Hub's key, and a pull needs none of them."""
     keys = sorted(section, key=len) if isinstance(section, dict) else []
     own = (key for key in keys if canonical(key).partition("/")[0] == registry)
@@ -88,7 +88,7 @@ def _files(environment: Mapping[str, str]) -> list[Path]:
     return [Path(environment[variable], below) for variable, below in places if environment.get(variable)]
 
 
-def _config(file: Path) -> dict[str, Any]:
+def _config(file: Path) -> dict[str, object]:
     try:
         with file.open("rb") as opened:
             data = opened.read(CONFIG_BYTES_MAX + 1)
@@ -101,7 +101,7 @@ def _config(file: Path) -> dict[str, Any]:
     return config
 
 
-def _object(data: bytes) -> dict[str, Any] | None:
+def _object(data: bytes) -> dict[str, object] | None:
     try:
         found = json.loads(data) if len(data) <= CONFIG_BYTES_MAX else None
     except (ValueError, RecursionError):

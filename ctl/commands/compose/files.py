@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 import typer
 
@@ -60,7 +60,7 @@ def config(
             app.print(text)
 
 
-def _escaped(value: Any) -> Any:
+def _escaped(value: object) -> object:
     """The output is a Compose file, in which $ would start a variable again."""
     if isinstance(value, dict):
         return {key: _escaped(each) for key, each in value.items()}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterator
-from typing import Any
 
 from cloudless.api import rpc
 from cloudless.api.v1 import session_pb2
@@ -35,7 +34,7 @@ class _Reading:
         finally:
             cancel()
 
-    def receive(self, sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> session_pb2.CopyReport:
+    def receive(self, sink: Callable[[bytes], object], on_bytes: Callable[[int], None]) -> session_pb2.CopyReport:
         for data in self.pieces():
             sink(data)
             on_bytes(len(data))

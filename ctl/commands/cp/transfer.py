@@ -255,7 +255,7 @@ class CopyCall:
                 reading.release()
         return self._required(report)
 
-    def receive(self, sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> Any:
+    def receive(self, sink: Callable[[bytes], object], on_bytes: Callable[[int], None]) -> Any:
         """Passes all downloaded data to `sink`, then returns the node's report."""
         with contextlib.closing(self.received()) as pieces:
             while True:

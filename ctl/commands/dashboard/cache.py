@@ -100,7 +100,7 @@ class ResourceCache:
         with self._lock:
             return list(self._tables[resource.plural].values())
 
-    def get(self, resource: Resource, key: Key) -> Any | None:
+    def get(self, resource: Resource, key: Key) -> object:
         with self._lock:
             return self._tables[resource.plural].get(key)
 

@@ -138,7 +138,7 @@ class _Trial:
             with suppress(CloudlessError):
                 self._app.fabric.delete(kind, NAMESPACE, self._name)
 
-    def _manifests(self) -> list[dict[str, Any]]:
+    def _manifests(self) -> list[dict[str, object]]:
         container = {
             "name": "main",
             "image": batch_names.IMAGE,

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -312,7 +312,9 @@ def _uninstall(layout: Layout) -> str:
     return f"{installer} --uninstall --purge"
 
 
-def _report(app: App, computer: Computer, target: LocalInstallation, plan: preflight.Plan, name: str) -> dict[str, Any]:
+def _report(
+    app: App, computer: Computer, target: LocalInstallation, plan: preflight.Plan, name: str
+) -> dict[str, object]:
     """Tells the user what runs, what is open and what is in the way, and returns the same as data."""
     node = exact_node(app, name).node
     serves = {label: node.labels.get(label) == "true" for label in (INGRESS_LABEL, GATEWAY_LABEL)}

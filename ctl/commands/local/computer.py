@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.machine.installation import Installation
@@ -123,7 +123,7 @@ class Computer(Remote):
         """Whether the role's service runs, and will start again."""
         return self.attempt(_IS_RUNNING, role, self.layout.programs, "--user" if self.layout.for_user else "")[0] == 0
 
-    def _started(self, command: Sequence[str], **streams: Any) -> Running:
+    def _started(self, command: Sequence[str], **streams: object) -> Running:
         # Through a shell, which reports a missing sudo by its exit status. Root's programs must not write to the home.
         environment = os.environ if self.layout.for_user else {**os.environ, "HOME": "/root"}
         shell = ["sh", "-c", 'exec "$@"', "sh", *command]

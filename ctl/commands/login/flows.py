@@ -6,7 +6,7 @@ import time
 import webbrowser
 from functools import partial
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import Any, Final
+from typing import Final
 from urllib.parse import parse_qsl, urlsplit
 
 import grpc
@@ -114,7 +114,7 @@ class _Redirect(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(b"You can close this page and return to cloudlessctl.\n")
 
-    def log_message(self, format: str, *args: Any) -> None:
+    def log_message(self, format: str, *args: object) -> None:
         """Logs nothing, because the request line contains the authorization code."""
 
 

@@ -12,7 +12,7 @@ import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 LINES_HELD: Final = 500  # read-ahead per log
 _BATCH_LINES: Final = 5_000
@@ -29,7 +29,7 @@ class Source(Protocol):
     def chunks(self, *, stamped: bool = False) -> Iterator[bytes]: ...
 
 
-def together(sources: Sequence[Source], write: Callable[[bytes], Any], *, follow: bool, timestamps: bool) -> None:
+def together(sources: Sequence[Source], write: Callable[[bytes], object], *, follow: bool, timestamps: bool) -> None:
     """Merges the logs until all have ended. Raises BrokenPipeError if the output is closed."""
     if follow:
         _follow(sources, write, timestamps)
@@ -68,7 +68,7 @@ def read_aside(source: Source, timestamps: bool, put: Callable[[Line | None], No
     threading.Thread(target=run, daemon=True).start()
 
 
-def _merge(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps: bool) -> None:
+def _merge(sources: Sequence[Source], write: Callable[[bytes], object], timestamps: bool) -> None:
     queues: list[queue.Queue[Line | None]] = [queue.Queue(LINES_HELD) for _ in sources]
     for source, own in zip(sources, queues, strict=True):
         read_aside(source, timestamps, own.put)
@@ -93,7 +93,7 @@ def _merge(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps:
     write(b"".join(held))
 
 
-def _follow(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps: bool) -> None:
+def _follow(sources: Sequence[Source], write: Callable[[bytes], object], timestamps: bool) -> None:
     arrived: queue.Queue[Line | None] = queue.Queue(_BATCH_LINES)
     for source in sources:
         read_aside(source, timestamps, arrived.put)

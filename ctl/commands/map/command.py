@@ -26,7 +26,7 @@ from cloudless.ctl.terminal import signals, terminal
 from cloudless.wording import listed
 
 
-def _flag(*names: str, help: str, metavar: str | None = None, **limits: Any) -> Any:
+def _flag(*names: str, help: str, metavar: str | None = None, **limits: Any) -> object:
     return typer.Option(*names, metavar=metavar, help=help, show_default=False, **limits)
 
 

@@ -170,7 +170,7 @@ class Display(Observer):
         return data | ({"halted": summary.halted} if summary.halted else {})
 
 
-def _plain(result: MapResult) -> dict[str, Any]:
+def _plain(result: MapResult) -> dict[str, object]:
     fields: dict[str, Any] = {
         "directory": str(result.directory or ""),
         "stdout": result.stdout.decode(errors="replace"),

@@ -97,7 +97,7 @@ class Target:
                 self._app.note(f"now forwarding to replica {self._replica.id}")
             return self._replica
 
-    def mark_failed(self, replica: Any) -> None:
+    def mark_failed(self, replica: object) -> None:
         """If the target is a workload, the next connection selects a replica again."""
         with self._lock:
             if not self.single and self._replica is replica:

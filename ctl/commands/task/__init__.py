@@ -130,7 +130,7 @@ def _input(found: task_pb2.HumanTask) -> list[str]:
     return [] if value is None else [table.safe(line) for line in formats.to_json(value).split("\n")]
 
 
-def _schema(found: task_pb2.HumanTask) -> Any:
+def _schema(found: task_pb2.HumanTask) -> object:
     return json.loads(found.schema_json or "null")
 
 

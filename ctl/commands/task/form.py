@@ -41,7 +41,7 @@ def fields(schema: Any, path: tuple[str, ...] = (), *, required: bool = True) ->
     return found
 
 
-def check_names(app: App, schema: Any, sets: Sequence[str]) -> None:
+def check_names(app: App, schema: object, sets: Sequence[str]) -> None:
     """An answer may have other names than the form's, so only one that resembles an unanswered field is suspect.
 
     It is refused on a terminal. A script only gets a warning, because it may mean that name.
@@ -56,7 +56,7 @@ def check_names(app: App, schema: Any, sets: Sequence[str]) -> None:
             app.note(f"warning: {problem}; {guess}")
 
 
-def add_defaults(schema: Any, answer: Any) -> None:
+def add_defaults(schema: object, answer: object) -> None:
     """A checkbox is left to the coordinator, which knows whether the form hides it."""
     for field in fields(schema):
         if field.schema.get("type") != "boolean" and "default" in field.schema:
@@ -82,7 +82,7 @@ def _expected(field: Field) -> str:
     return " or ".join(type) if isinstance(type, list) else str(type)
 
 
-def _shown(value: Any) -> str:
+def _shown(value: object) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
@@ -100,7 +100,7 @@ def ask(app: App, asked: list[Field]) -> dict[str, Any]:
     return answer
 
 
-def _answer(app: App, field: Field) -> list[Any]:
+def _answer(app: App, field: Field) -> list[object]:
     """A list with the field's value, or an empty list if the field is omitted."""
     type, default = field.schema.get("type"), [field.schema["default"]] if "default" in field.schema else []
     expected = "y/n" if type == "boolean" else f"{type}, as JSON" if type in ("array", "object") else _expected(field)
@@ -121,7 +121,7 @@ def _answer(app: App, field: Field) -> list[Any]:
         app.note(safe(f"  {field.name}{why[1:]}" if why.startswith("$") else f"  {why}"))
 
 
-def _violation(field: Field, value: Any) -> str | None:
+def _violation(field: Field, value: object) -> str | None:
     from cloudless.workflow.engine.values import schemas
 
     if "$ref" in json_values.encode(field.schema):  # it refers to the whole form, which the coordinator checks

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import run_pb2
 
 
-def _steps(flag: str, help: str) -> Any:
+def _steps(flag: str, help: str) -> object:
     return typer.Option(flag, metavar="STEP", autocompletion=run_options.complete_steps, help=f"{help}; repeatable.")
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.syntax.quantity import format_age
 from cloudless.ctl.app import App
@@ -38,7 +38,7 @@ def _size(bucket: bucket_pb2.Bucket) -> str:
     return rough_bytes(size) + (f" of {rough_bytes(quota)}" if quota else "")
 
 
-def _status(bucket: bucket_pb2.Bucket) -> dict[str, Any]:
+def _status(bucket: bucket_pb2.Bucket) -> dict[str, object]:
     status = bucket.status
     return {
         "objects": status.objects,

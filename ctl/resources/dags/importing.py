@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from cloudless.airflow_runtime import SETTINGS, VARIABLES
 from cloudless.ctl.app import App
@@ -62,7 +62,7 @@ class Importer:
         own = self.app.environment.items()
         return {name: each for name, each in own if name not in taken and not name.startswith(("AIRFLOW__", "PYTHON"))}
 
-    def _given(self, shell: Mapping[str, str]) -> dict[str, Any]:
+    def _given(self, shell: Mapping[str, str]) -> dict[str, object]:
         connections = [name for name in shell if name.startswith("AIRFLOW_CONN_")]
         return {
             "variables": dict(self._known.config_maps.get(VARIABLES, {})),

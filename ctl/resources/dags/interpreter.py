@@ -115,7 +115,7 @@ def _descriptors() -> bytes:
 
 
 def describe(
-    python: str, staged: Path, files: Sequence[str], environment: Mapping[str, str], given: Mapping[str, Any]
+    python: str, staged: Path, files: Sequence[str], environment: Mapping[str, str], given: Mapping[str, object]
 ) -> Imported:
     """Changes the files in `staged`. Raises FailedPrecondition (AirflowFailed)."""
     _relocate(staged)
@@ -156,7 +156,7 @@ def _relocate(staged: Path) -> None:
 
 
 def describe_in_job(
-    app: App, image: PinnedImage, files: Sequence[str], added: Mapping[str, str], given: Mapping[str, Any]
+    app: App, image: PinnedImage, files: Sequence[str], added: Mapping[str, str], given: Mapping[str, object]
 ) -> Imported:
     """Raises CloudlessError."""
     container = {"name": "import", "image": image.reference, "resources": RESOURCES, "envFrom": ENV_FROM}
@@ -214,7 +214,7 @@ def python_with(app: App, requirements: Sequence[str], base: str = sys.executabl
     return str(prefix / "bin/python")
 
 
-def _locked(app: App, cache: Path) -> AbstractContextManager[Any]:
+def _locked(app: App, cache: Path) -> AbstractContextManager[object]:
     lock = filelock.FileLock(cache.with_suffix(".lock"))
     try:
         return lock.acquire(blocking=False)

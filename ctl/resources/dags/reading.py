@@ -167,7 +167,7 @@ def _digest(staged: Path, requirements: Iterable[str], base: str) -> str:
     return hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:16]
 
 
-def _checked(dag: Dag, manifest: Any, namespace: str, others: Parsed, findings: Findings) -> list[Document]:
+def _checked(dag: Dag, manifest: object, namespace: str, others: Parsed, findings: Findings) -> list[Document]:
     """Reports a problem of the manifest at the line of its task or DAG."""
     read = parse([Source(dag.file, json.dumps(manifest, ensure_ascii=False))], namespace=namespace)
     for problem in read.problems:

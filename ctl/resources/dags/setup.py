@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import takewhile
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import yaml
 
@@ -130,7 +130,7 @@ def read(directory: Path) -> Setup:
     return setup
 
 
-def _yaml(setup: Setup, path: Path) -> dict[str, Any]:
+def _yaml(setup: Setup, path: Path) -> dict[str, object]:
     class Loader(yaml.SafeLoader):
         pass
 
@@ -142,15 +142,15 @@ def _yaml(setup: Setup, path: Path) -> dict[str, Any]:
         return {}
 
 
-def _mapping(value: Any) -> dict[str, Any]:
+def _mapping(value: object) -> dict[str, object]:
     return {str(key): each for key, each in value.items()} if isinstance(value, dict) else {}
 
 
-def _list(value: Any) -> list[Any]:
+def _list(value: object) -> list[object]:
     return value if isinstance(value, list) else [value] if value else []
 
 
-def _scalar(value: Any) -> str:
+def _scalar(value: object) -> str:
     return (
         ""
         if value is None or isinstance(value, list | dict)
@@ -180,7 +180,7 @@ def _expanded(text: str, known: Mapping[str, str]) -> str:
         return ""
 
 
-def _rank(name: str, service: Mapping[str, Any]) -> int:
+def _rank(name: str, service: Mapping[str, object]) -> int:
     """How likely it is to run tasks. 0: it is not Airflow."""
     stated = service.get("environment")
     names = [_scalar(each) for each in (stated if isinstance(stated, dict | list) else ())]
@@ -216,7 +216,7 @@ def _path(directory: Path, name: str) -> Path:
     return Path(os.path.normpath(directory / os.path.expanduser(name.replace("\0", ""))))
 
 
-def _volumes(service: Mapping[str, Any], path: Path, known: Mapping[str, str]) -> Iterator[tuple[str, Path | None]]:
+def _volumes(service: Mapping[str, object], path: Path, known: Mapping[str, str]) -> Iterator[tuple[str, Path | None]]:
     """A named volume has no source."""
     for each in _list(service.get("volumes")):
         text = f"{_scalar(each.get('source'))}:{_scalar(each.get('target'))}" if isinstance(each, dict) else each
@@ -225,7 +225,7 @@ def _volumes(service: Mapping[str, Any], path: Path, known: Mapping[str, str]) -
             yield target, _path(path.parent, source) if source[:1] in (".", "/", "~") else None
 
 
-def _service(setup: Setup, service: Mapping[str, Any], path: Path, known: Mapping[str, str]) -> None:
+def _service(setup: Setup, service: Mapping[str, object], path: Path, known: Mapping[str, str]) -> None:
     if found := _IMAGE.search(_expanded(_scalar(service.get("image")), known)):
         setup.version = setup.version or found[1] or ""
         setup.python = setup.python or _python(found.string)
@@ -367,7 +367,7 @@ def _astronomer(setup: Setup, directory: Path) -> None:
             setup.pools[name] = _scalar(each.get("pool_slot"))
 
 
-def _connection(stated: Mapping[str, Any]) -> str:
+def _connection(stated: Mapping[str, object]) -> str:
     fields = {name: _scalar(stated.get(f"conn_{name}")) for name in ("host", "schema", "login", "password", "port")}
     extra = stated.get("conn_extra")
     fields["extra"] = (

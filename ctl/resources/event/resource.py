@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -31,7 +31,7 @@ def event_name(event: types_pb2.Event) -> str:
     return f"{event.index}.{event.sequence}"
 
 
-def _get_event(app: App, name: str) -> Any:
+def _get_event(app: App, name: str) -> object:
     events, _ = _list_events(app, Query(all_namespaces=True))
     return by_prefix(events, event_name, name, "event")
 

@@ -41,7 +41,7 @@ def _enforced(policy: networkpolicy_pb2.NetworkPolicy) -> str:
     return f"{policy.selected - policy.unenforced_count}/{policy.selected}"
 
 
-def _status(policy: networkpolicy_pb2.NetworkPolicy) -> dict[str, Any]:
+def _status(policy: networkpolicy_pb2.NetworkPolicy) -> dict[str, object]:
     gaps = [{"replica": each.replica_id, "node": each.node_id, "reason": each.reason} for each in policy.unenforced]
     return {"selected": policy.selected, "enforced": policy.selected - policy.unenforced_count, "notEnforced": gaps}
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, problem_pb2
@@ -39,7 +39,7 @@ def _found_here(app: App, namespace: str | None) -> list[problem_pb2.Problem]:
     return [to_message(each) for each in find_problems(facts) if namespace is None or each.namespace in ("", namespace)]
 
 
-def _get(app: App, name: str) -> Any:
+def _get(app: App, name: str) -> object:
     return by_prefix(_list(app, Query(all_namespaces=True))[0], lambda problem: problem.id, name, "problem")
 
 

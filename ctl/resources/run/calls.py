@@ -89,7 +89,7 @@ def graph_of(app: App, namespace: str, workflow: str, version: int) -> Graph:
 def data(message: Message) -> dict[str, Any]:
     """For `-o json`: a field `xJson` becomes `x`, with its value inline."""
 
-    def inline(values: dict[str, Any]) -> dict[str, Any]:
+    def inline(values: dict[str, Any]) -> dict[str, object]:
         found = {}
         for key, value in values.items():
             if key.endswith("Json"):

@@ -71,7 +71,7 @@ def tally(run: run_pb2.WorkflowRun) -> str:
     return ", ".join(f"{count} {name}" for name, count in states.most_common())
 
 
-def tokens_by_step(run: run_pb2.WorkflowRun) -> dict[str, Any]:
+def tokens_by_step(run: run_pb2.WorkflowRun) -> dict[str, object]:
     """For each step, the token that says what it waits for."""
     return {token.step: token for token in reversed(run.tokens) if token.role in ("step", "item", "watch")}
 

@@ -15,7 +15,7 @@ FILE_BYTES_MAX: Final = 16 * VALUE_BYTES_MAX  # room for indentation, comments a
 _YES: Final = {"y": True, "yes": True, "true": True, "n": False, "no": False, "false": False}
 
 
-def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = (), schema: Callable[[], Any]) -> Any:
+def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = (), schema: Callable[[], object]) -> Any:
     """Applies `--set` on top of the text or file. `schema` is called only for `--set`, and may return None."""
     if text and file:
         raise usage("give either a value or a file, not both", "--set changes single fields of either")
@@ -29,7 +29,7 @@ def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = ()
     return value
 
 
-def typed(text: str, schema: Any) -> Any:
+def typed(text: str, schema: object) -> object:
     """A string if the schema requires one. Otherwise the text parsed as JSON, falling back to a string."""
     if isinstance(schema, dict):
         types, choices = schema.get("type"), schema.get("enum")
@@ -45,7 +45,7 @@ def typed(text: str, schema: Any) -> Any:
         return text
 
 
-def _set(value: dict[str, Any], assignment: str, schema: Any) -> None:
+def _set(value: dict[str, Any], assignment: str, schema: object) -> None:
     path, equals, text = assignment.partition("=")
     *outer, last = names = path.strip().split(".")
     if not equals or not all(names):
@@ -63,7 +63,7 @@ def _set(value: dict[str, Any], assignment: str, schema: Any) -> None:
     value[last] = typed(text, schema)
 
 
-def _read(file: str) -> Any:
+def _read(file: str) -> object:
     name = "stdin" if file == "-" else file
     data = read_input(file, FILE_BYTES_MAX + 1, "-f takes a JSON or YAML file, or - for stdin")
     if len(data) > FILE_BYTES_MAX:
@@ -77,7 +77,7 @@ def _read(file: str) -> Any:
     return _parse(text, name)
 
 
-def _parse(text: str, name: str) -> Any:
+def _parse(text: str, name: str) -> object:
     """Text that looks like JSON must be valid JSON, because YAML would silently misread its mistakes."""
     if not text.strip():
         raise usage(f"{name} is empty", "write a JSON or YAML value, such as {}")
@@ -106,7 +106,7 @@ def _json_remedy(text: str, error: ValueError) -> str:
     return 'write one value, with names and text in double quotes, as in {"id": 7}'
 
 
-def _json(text: str) -> Any:
+def _json(text: str) -> object:
     def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         found: dict[str, Any] = {}
         for key, value in pairs:
@@ -121,7 +121,7 @@ def _json(text: str) -> Any:
     return json.loads(text, object_pairs_hook=unique, parse_constant=refuse)
 
 
-def _yaml(text: str, name: str) -> Any:
+def _yaml(text: str, name: str) -> object:
     from cloudless.yamlfile.document import load_document
     from cloudless.yamlfile.loader import Mapping, Node, Scalar
 

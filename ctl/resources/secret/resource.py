@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, span
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import secret_pb2
 
 
-def _data(secret: secret_pb2.Secret) -> dict[str, Any]:
+def _data(secret: secret_pb2.Secret) -> dict[str, object]:
     """Has the shape of a manifest, but cannot be applied: it has no values."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import Metadata

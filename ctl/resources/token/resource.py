@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
@@ -29,7 +29,7 @@ def _list_tokens(app: App, _query: Query) -> tuple[list[types_pb2.JoinToken], in
     return rpc.ListTokens.pages(app.client, control_pb2.ListTokensRequest())
 
 
-def _get_token(app: App, name: str) -> Any:
+def _get_token(app: App, name: str) -> object:
     return by_prefix(_list_tokens(app, Query())[0], lambda token: token.id, name, "token")
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, people_pb2
@@ -42,7 +42,7 @@ def is_older_coordinator(error: CloudlessError) -> bool:
     return error.reason == "UpgradeNotFinished"
 
 
-def _get_user(app: App, name: str) -> Any:
+def _get_user(app: App, name: str) -> object:
     return by_prefix(_list_users(app, Query())[0], lambda user: user.name, name, "user")
 
 

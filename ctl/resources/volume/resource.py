@@ -97,7 +97,7 @@ def _used(volume: volume_pb2.PersistentVolume) -> str:
     return f"{rough_bytes(status.used_bytes)} ({100 * status.used_bytes // status.node_size_bytes}%)"
 
 
-def _status(volume: volume_pb2.PersistentVolume) -> dict[str, Any]:
+def _status(volume: volume_pb2.PersistentVolume) -> dict[str, object]:
     status = volume.status
     return {
         "phase": phase(volume),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.resource import Column
@@ -30,7 +30,7 @@ def _steps(workflow: workflow_pb2.Workflow) -> str:
     return f"{count} ({', '.join(states)})" if states else count
 
 
-def _status(workflow: workflow_pb2.Workflow) -> dict[str, Any]:
+def _status(workflow: workflow_pb2.Workflow) -> dict[str, object]:
     source = {"source": formats.plain(workflow.source)} if workflow.HasField("source") else {}
     return {"generation": workflow.generation, "version": workflow.version, "paused": workflow.paused, **source}
 

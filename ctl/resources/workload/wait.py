@@ -76,7 +76,7 @@ def complete(app: App, key: Key, *, timeout_ms: int) -> None:
     _until(app, [key], verdicts.is_complete, timeout_ms=timeout_ms, done=lambda workload: None, of_runs=True)
 
 
-def stopped(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[[Any], None]) -> None:
+def stopped(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[[object], None]) -> None:
     """Waits until no replica of these stopped workloads may still run. Raises DeadlineExceeded, and FailedPrecondition
     if one is started meanwhile."""
     left = dict.fromkeys(keys, "not seen")

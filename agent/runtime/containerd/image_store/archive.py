@@ -171,13 +171,13 @@ def _images(file: BinaryIO, index: TarIndex, platform: Platform) -> Iterator[Arc
         raise BadArchive("it has neither index.json nor manifest.json")
 
 
-def _annotation(descriptor: Mapping[str, Any], key: str) -> str:
+def _annotation(descriptor: Mapping[str, object], key: str) -> str:
     annotations = descriptor.get("annotations")
     value = annotations.get(key) if isinstance(annotations, dict) else None
     return value if isinstance(value, str) else ""
 
 
-def _annotated_names(descriptor: Mapping[str, Any]) -> tuple[str, ...]:
+def _annotated_names(descriptor: Mapping[str, object]) -> tuple[str, ...]:
     for key in ("io.containerd.image.name", "org.opencontainers.image.ref.name"):
         name = _annotation(descriptor, key)
         # A bare tag, as some tools write, is not an image name.
@@ -186,7 +186,7 @@ def _annotated_names(descriptor: Mapping[str, Any]) -> tuple[str, ...]:
     return ()
 
 
-def _signatures(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, Any]) -> Iterator[Signed]:
+def _signatures(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, object]) -> Iterator[Signed]:
     """The image signatures that `cosign save` stores in the archive."""
     manifest = _document(file, index, descriptor).data
     assert manifest is not None
@@ -221,7 +221,7 @@ def _image_of(
     file: BinaryIO,
     index: TarIndex,
     names: tuple[str, ...],
-    descriptor: Mapping[str, Any],
+    descriptor: Mapping[str, object],
     platform: Platform,
     *,
     indexes: tuple[Blob, ...],
@@ -245,7 +245,7 @@ def _image_of(
     return ArchivedImage(names, manifest, config, layers, parsed.diff_ids, indexes)
 
 
-def _check_architecture(config: Mapping[str, Any], platform: Platform) -> None:
+def _check_architecture(config: Mapping[str, object], platform: Platform) -> None:
     if config.get("os", platform.os) != platform.os or config.get("architecture") not in (
         None,
         "",
@@ -257,11 +257,11 @@ def _check_architecture(config: Mapping[str, Any], platform: Platform) -> None:
         )
 
 
-def _blob_name(descriptor: Mapping[str, Any]) -> str:
+def _blob_name(descriptor: Mapping[str, object]) -> str:
     return "blobs/" + str(descriptor["digest"]).replace(":", "/")
 
 
-def _document(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, Any]) -> Blob:
+def _document(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, object]) -> Blob:
     member = index.find(_blob_name(descriptor))
     data = read_bytes(file, member, limit=DOCUMENT_BYTES_MAX)
     if len(data) != descriptor["size"] or digest_of(data) != descriptor["digest"]:
@@ -269,7 +269,7 @@ def _document(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, Any]) ->
     return Blob(str(descriptor.get("mediaType", "")), str(descriptor["digest"]), len(data), data)
 
 
-def _layer(index: TarIndex, descriptor: Mapping[str, Any]) -> Blob:
+def _layer(index: TarIndex, descriptor: Mapping[str, object]) -> Blob:
     member = index.find(_blob_name(descriptor))
     if member.size != descriptor["size"]:
         raise BadArchive(f"the size of layer {descriptor['digest']} does not match its manifest")

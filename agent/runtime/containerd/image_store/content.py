@@ -56,7 +56,7 @@ async def has_blob(client: Client, digest: str) -> bool:
     return True
 
 
-async def read_document(client: Client, digest: str) -> Mapping[str, Any]:
+async def read_document(client: Client, digest: str) -> Mapping[str, object]:
     try:
         return parse_document(await read_blob(client, digest))
     except BadArchive as error:
@@ -177,7 +177,7 @@ async def _write(
         call.cancel()
 
 
-async def _settled(exchange: Awaitable[Any]) -> None:
+async def _settled(exchange: Awaitable[object]) -> None:
     try:
         await exchange
     except AlreadyExists:

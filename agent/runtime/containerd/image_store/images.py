@@ -299,7 +299,7 @@ class ImageStore:
             log.debug("image.incomplete", image=image.name, cause=str(error))
         return Image(image.name, digest, size, used_at_ms=used_at_ms(image.labels), pinned=PINNED in image.labels)
 
-    async def _store(self, image: archive.ArchivedImage, file: Any) -> None:
+    async def _store(self, image: archive.ArchivedImage, file: object) -> None:
         for layer in image.layers:
             await self._write(layer, file, labels={})
         await self._write(image.config, file, labels=self.snapshot_labels(image.diff_ids))

@@ -248,7 +248,7 @@ def _typed(document: Document) -> Document:
     return Document(document.digest, media_type, document.data)
 
 
-async def _together(work: Sequence[Coroutine[Any, Any, None]]) -> None:
+async def _together(work: Sequence[Coroutine[object, object, None]]) -> None:
     """Runs all concurrently; the first failure cancels the rest."""
     tasks = [asyncio.ensure_future(each) for each in work]
     try:

@@ -143,7 +143,7 @@ def edits_of(stated: Any) -> Edits:
     return edits
 
 
-def _list(parent: Mapping[str, Any], key: str, kind: type) -> list[Any]:
+def _list(parent: Mapping[str, object], key: str, kind: type) -> list[Any]:
     items = parent.get(key) or []
     if not isinstance(items, list) or any(type(item) is not kind for item in items):
         raise ValueError(f"{key} is not a list of {kind.__name__} values")
@@ -152,7 +152,7 @@ def _list(parent: Mapping[str, Any], key: str, kind: type) -> list[Any]:
 
 def _entries(
     parent: Mapping[str, Any], key: str, types: Mapping[str, type], *, required: Sequence[str]
-) -> tuple[Mapping[str, Any], ...]:
+) -> tuple[Mapping[str, object], ...]:
     found = []
     for entry in _list(parent, key, dict):
         known = {name: entry[name] for name in types if entry.get(name) is not None}

@@ -23,7 +23,7 @@ _KINDS: Final = {stat.S_IFCHR: "c", stat.S_IFBLK: "b", stat.S_IFIFO: "p"}
 
 
 def with_devices(
-    spec: Mapping[str, Any],
+    spec: Mapping[str, object],
     devices: Sequence[Device],
     *,
     access: HostAccess,
@@ -58,7 +58,7 @@ def _present(allocated: Sequence[str], cdi_dirs: Sequence[Path]) -> Iterator[Cdi
             raise FailedPrecondition(f"no CDI file defines the device {name}", reason=cdi.UNAVAILABLE, remedy=remedy)
 
 
-def _nodes(device: Device, real: str) -> list[dict[str, Any]]:
+def _nodes(device: Device, real: str) -> list[dict[str, object]]:
     """The device file, or all device files below a directory such as /dev/dri."""
     target = device.container_path or device.host_path
     try:
@@ -70,13 +70,13 @@ def _nodes(device: Device, real: str) -> list[dict[str, Any]]:
     return nodes
 
 
-def _below(directory: str, target: str) -> Iterator[dict[str, Any]]:
+def _below(directory: str, target: str) -> Iterator[dict[str, object]]:
     for parent, _, names in os.walk(directory):
         for name in sorted(names):
             yield _node(f"{parent}/{name}", f"{target}{parent.removeprefix(directory)}/{name}")
 
 
-def _node(path: str, target: str) -> dict[str, Any]:
+def _node(path: str, target: str) -> dict[str, object]:
     """Empty for a file that is not a device, including a symbolic link."""
     status = os.lstat(path)
     if (kind := _KINDS.get(stat.S_IFMT(status.st_mode))) is None:
@@ -119,7 +119,7 @@ def _apply(spec: dict[str, Any], edits: cdi.Edits) -> None:
     groups += [gid for gid in dict.fromkeys(edits.groups) if gid and gid not in groups]
 
 
-def _cdi_node(stated: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
+def _cdi_node(stated: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, object]:
     """Fields that the CDI file omits come from the host's device. The container's user owns the node."""
     path = stated.get("hostPath") or stated["path"]
     try:

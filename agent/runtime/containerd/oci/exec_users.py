@@ -14,7 +14,7 @@ from cloudless.core.spec import SecurityContext
 _FILE_BYTES_MAX: Final = 2**20
 
 
-def with_user(own: Mapping[str, Any], context: SecurityContext, *, passwd: str, group: str) -> dict[str, Any]:
+def with_user(own: Mapping[str, Any], context: SecurityContext, *, passwd: str, group: str) -> dict[str, object]:
     """The process spec `own` as the context's user, with no capability beyond the container's. Raises
     InvalidArgument for an unknown name, and for root under `runAsNonRoot`."""
     user = users.resolve(

@@ -77,7 +77,7 @@ def parse(text: str | bytes, *, name: str = "the profile") -> Profile:
 
 def compiled(
     profile: Profile, *, architecture: str, capabilities: Sequence[str], kernel: tuple[int, int]
-) -> dict[str, Any]:
+) -> dict[str, object]:
     """The profile's rules that apply on this machine to a container with these capabilities, in the OCI runtime spec's
     format. `architecture` is as in OCI (`amd64`)."""
     architectures = profile.by_machine.get(architecture, ()) if profile.by_machine else profile.architectures
@@ -113,7 +113,7 @@ def _json(text: str | bytes) -> object:
         raise _Bad("it is not JSON") from None
 
 
-def _profile(document: Mapping[str, Any]) -> Profile:
+def _profile(document: Mapping[str, object]) -> Profile:
     default: dict[str, Any] = {"defaultAction": _word(document.get("defaultAction"), _ACTIONS, "defaultAction")}
     if "defaultErrnoRet" in document:
         default["defaultErrnoRet"] = _number(document["defaultErrnoRet"], _ERRNO_MAX, "defaultErrnoRet")
@@ -145,7 +145,7 @@ _MACHINES: Final = {
 }
 
 
-def _rule(rule: Mapping[str, Any], where: str) -> Rule:
+def _rule(rule: Mapping[str, object], where: str) -> Rule:
     names = _list(rule.get("names"), _NAMES_MAX, f"{where}.names")
     if rule.get("name"):
         names = [rule["name"], *names]
@@ -184,7 +184,7 @@ def _conditions(value: object, where: str) -> Conditions:
     )
 
 
-def _argument(value: object, where: str) -> dict[str, Any]:
+def _argument(value: object, where: str) -> dict[str, object]:
     found = _object(value, _ARGUMENT_KEYS, where)
     argument: dict[str, Any] = {
         "index": _number(found.get("index"), _ARGUMENTS - 1, f"{where}.index"),
@@ -196,7 +196,7 @@ def _argument(value: object, where: str) -> dict[str, Any]:
     return argument
 
 
-def _object(value: object, keys: set[str], where: str) -> Mapping[str, Any]:
+def _object(value: object, keys: set[str], where: str) -> Mapping[str, object]:
     if not isinstance(value, dict):
         raise _Bad(f"{where} is not an object")
     if unknown := sorted(set(value) - keys):
@@ -204,7 +204,7 @@ def _object(value: object, keys: set[str], where: str) -> Mapping[str, Any]:
     return value
 
 
-def _list(value: object, most: int, where: str) -> list[Any]:
+def _list(value: object, most: int, where: str) -> list[object]:
     if value is None:
         return []
     if not isinstance(value, list) or len(value) > most:

@@ -240,7 +240,7 @@ def resources(
 
 def exec_process(
     own: Mapping[str, Any], *, command: Sequence[str], env: Mapping[str, str], terminal: bool
-) -> dict[str, Any]:
+) -> dict[str, object]:
     """The process spec of an exec: the container's spec (`own`) with another command. Otherwise an exec would not
     inherit the container's restrictions. Raises InvalidArgument for an empty command."""
     if not command or not command[0]:
@@ -264,7 +264,7 @@ def _shares(requests: ResourceAmounts, limits: ResourceAmounts) -> int:
 
 def _process(
     container: Container,
-    image_config: Mapping[str, Any],
+    image_config: Mapping[str, object],
     user: User,
     capabilities: security.CapabilitySet,
     provided: SandboxResources,
@@ -312,7 +312,7 @@ def checked_directory(cwd: str) -> str:
     return cwd
 
 
-def arguments(container: Container, image_config: Mapping[str, Any]) -> list[str]:
+def arguments(container: Container, image_config: Mapping[str, object]) -> list[str]:
     """`command` replaces the image's entrypoint and arguments; `args` replaces only the arguments."""
     if container.command:
         found = [*container.command, *container.args]
@@ -327,7 +327,7 @@ def arguments(container: Container, image_config: Mapping[str, Any]) -> list[str
     return found
 
 
-def _strings(document: Mapping[str, Any], key: str) -> list[str]:
+def _strings(document: Mapping[str, object], key: str) -> list[str]:
     value = document.get(key)
     return [entry for entry in value if isinstance(entry, str)] if isinstance(value, list) else []
 

@@ -10,7 +10,7 @@ import stat
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
-from typing import Any, Final
+from typing import Final
 
 from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesystem
@@ -35,7 +35,7 @@ class Seed:
     group: int | None = None  # fsGroup, as a host gid
 
 
-def declared(image_config: Mapping[str, Any], container: Container) -> list[str]:
+def declared(image_config: Mapping[str, object], container: Container) -> list[str]:
     """The image's `VOLUME`s that need a volume of their own, parents first. Skips paths at or below a mount of the
     manifest, and paths where nothing can be mounted (systemd images declare /sys/fs/cgroup). Raises InvalidArgument for
     too many."""
@@ -57,7 +57,7 @@ def declared(image_config: Mapping[str, Any], container: Container) -> list[str]
     )
 
 
-def with_kept(image_config: Mapping[str, Any], spec: WorkloadSpec, container: Container) -> Container:
+def with_kept(image_config: Mapping[str, object], spec: WorkloadSpec, container: Container) -> Container:
     """Drops the container's mounts of earlier images' `VOLUME`s if they would hide files of this image. Raises
     VolumesRequested if a `VOLUME` is to be kept and has no volume yet, and the errors of `declared`."""
     added = keeping.added(spec)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.agent.storage.s3 import documents
 from cloudless.agent.storage.s3.call import Call
@@ -15,7 +15,7 @@ _ENCRYPTION: Final = "ServerSideEncryptionConfiguration"
 _BY_DEFAULT: Final = "ApplyServerSideEncryptionByDefault"
 
 
-def _constant(root: str, fields: Mapping[str, Any]) -> Operation:
+def _constant(root: str, fields: Mapping[str, object]) -> Operation:
     async def get(call: Call) -> None:
         await call.bucket(fresh=True)
         await call.reply(root, fields)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 from urllib.parse import quote
 
 from cloudless.agent.storage.s3 import documents
@@ -77,7 +77,7 @@ def _rule(node: documents.Node) -> ExpiryRule:
     return rule
 
 
-def _fields(rule: ExpiryRule) -> dict[str, Any]:
+def _fields(rule: ExpiryRule) -> dict[str, object]:
     """A manifest may give fractions of days. They are rounded up, so a rule written back never deletes earlier."""
     matching = {
         "Prefix": rule.prefix if rule.prefix or not rule.tags else None,

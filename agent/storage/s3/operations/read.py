@@ -58,7 +58,7 @@ async def find(call: Call, bucket: OpenBucket, *, key: str, version_id: str, **o
     return Found(call, bucket, response.object, response.extents, response.parts)
 
 
-async def find_requested(call: Call, **options: Any) -> Found:
+async def find_requested(call: Call, **options: object) -> Found:
     return await find(call, await call.bucket(), key=call.request.key, version_id=call.version_id, **options)
 
 

@@ -133,7 +133,7 @@ def octal(mode: int) -> str | None:
     return f"0{mode:o}" if mode else None
 
 
-def native(value: Any, at: At) -> Node:
+def native(value: object, at: At) -> Node:
     """Python data as nodes at one position. Nodes in it are kept, and a mapping's None values are left out."""
     if isinstance(value, Scalar | Sequence | Mapping):
         return value

@@ -57,7 +57,7 @@ def _import_problem(failure: ImportFailure) -> Problem:
     return Problem(*failure.at, 0, "", " ".join(failure.message.split())[:1000], remedy)
 
 
-def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, Any]:
+def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, object]:
     _report_arguments(dag, findings)
     properties = {name: {key: each[key] for key in KEYWORDS if key in each} for name, each in dag.params.items()}
     spec = {
@@ -106,13 +106,13 @@ def _causes(dag: Dag) -> list[str]:
     return causes + ["call"] * ("task" in causes)
 
 
-def _steps(dag: Dag, tasks: TaskCompiler) -> list[dict[str, Any]]:
+def _steps(dag: Dag, tasks: TaskCompiler) -> list[dict[str, object]]:
     """Each task's own step has the task's position, by which a problem finds its line."""
     groups = [questions.split(tasks.step(x), x.question) if x.question else [tasks.step(x)] for x in dag.tasks]
     return [group[0] for group in groups] + [step for group in groups for step in group[1:]]
 
 
-def _result(dag: Dag) -> list[dict[str, Any]]:
+def _result(dag: Dag) -> list[dict[str, object]]:
     """A teardown that succeeds must not hide the failure before it, so a step of its own follows the last work."""
     work = [task for task in dag.tasks if task.fails_run]
     if work and len(work) == len(dag.tasks):

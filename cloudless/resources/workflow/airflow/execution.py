@@ -54,12 +54,12 @@ def template(expression: str) -> str:
     return f"${{{{ {expression} }}}}"
 
 
-def _extended(stated: Any, *items: Any) -> Any:
+def _extended(stated: object, *items: object) -> object:
     """What is no list stays as it is, for the manifest's check to refuse."""
     return [*(stated or ()), *items] if isinstance(stated, list | None) else stated
 
 
-def _mappings(stated: Any) -> list[dict[str, Any]]:
+def _mappings(stated: object) -> list[dict[str, object]]:
     return [each for each in stated if isinstance(each, dict)] if isinstance(stated, list) else []
 
 
@@ -71,7 +71,7 @@ def _shares_files(task: Task) -> bool:
     return bool(task.job.get(_SWITCH, not is_placed))
 
 
-def _resources(stated: Any) -> Any:
+def _resources(stated: object) -> object:
     """As under the LocalExecutor, a task may use the node's memory, unless it states an amount."""
     if not isinstance(stated, dict) or not all(isinstance(stated.get(x, {}), dict) for x in ("requests", "limits")):
         return stated
@@ -106,7 +106,7 @@ class Execution:
             remedy = f'set "{_SWITCH}" to True or False in executor_config["cloudless"]'
             findings.warn(task, f"tasks with their own placement or volume share no files with others; {remedy}")
 
-    def callback(self, kind: str) -> dict[str, Any]:
+    def callback(self, kind: str) -> dict[str, object]:
         """An exit handler for the DAG's on_success_callback or on_failure_callback."""
         task = self._dag.tasks[-1]
         return {
@@ -144,12 +144,12 @@ class Execution:
             given["kill_after"] = task.timeout_s + _KILL_GRACE_S
         return step
 
-    def _input(self, task: Task) -> dict[str, Any]:
+    def _input(self, task: Task) -> dict[str, object]:
         facts = {"run": "run", "conf": "input", "started": "vars.started", "failures": "step.failures"}
         names = {"file": templates.escape(self._dag.file), "dag": self._dag.id, "task": task.id}
         return names | {key: template(each) for key, each in facts.items()}
 
-    def _visible(self, task: Task) -> Any:
+    def _visible(self, task: Task) -> object:
         """An input is limited in size, so a task gets all XComs of its run only if it may ask for them by name."""
         before = self._before(task)
         if task.pulls or self._pulls or task.trigger_rule == "always" or len(before) > 100:
@@ -169,7 +169,7 @@ class Execution:
                 todo += self._tasks[name].upstream if self._tasks[name].empty else ()
         return found
 
-    def _assets(self, task: Task) -> dict[str, Any]:
+    def _assets(self, task: Task) -> dict[str, object]:
         """A first task checks that the workspace has the files of the tasks that have started its run."""
         is_first = _shares_files(task) and all(self._tasks[each].empty for each in self._before(task))
         checks = is_first and "serviceAccount" not in task.job  # another account may not read runs
@@ -180,7 +180,7 @@ class Execution:
         }
         return {key: [list(map(templates.escape, pair)) for pair in pairs] for key, pairs in found.items() if pairs}
 
-    def _job(self, task: Task) -> dict[str, Any]:
+    def _job(self, task: Task) -> dict[str, object]:
         container: dict[str, Any] = {
             "name": "task",
             "image": self._image,

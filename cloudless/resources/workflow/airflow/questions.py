@@ -34,7 +34,7 @@ def split(step: dict[str, Any], question: Question) -> list[dict[str, Any]]:
     return [ending, asking, waiting]
 
 
-def _schema(question: Question) -> dict[str, Any]:
+def _schema(question: Question) -> dict[str, object]:
     choice: dict[str, Any] = {"type": "string", "enum": list(question.options)}
     if question.multiple:
         choice = {"type": "array", "items": choice, "minItems": 1}

@@ -18,7 +18,7 @@ _DAYS_LISTED_MIN: Final = 360
 _REMEDY: Final = "use a cron expression, a timedelta, assets, or schedule=None"
 
 
-def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, Any]:
+def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, object]:
     spec: dict[str, Any] = {}
     if dag.timetable.kind not in _UNTIMED and (schedule := _schedule(dag, findings)):
         spec["schedule"] = schedule
@@ -46,7 +46,7 @@ def _is_rare(timetable: Timetable) -> bool:
     return by_month or timetable.every_s > _WEEK_S or timetable.times is not None
 
 
-def _start(timetable: Timetable, catalog: Catalog, datasets: list[str]) -> dict[str, Any]:
+def _start(timetable: Timetable, catalog: Catalog, datasets: list[str]) -> dict[str, object]:
     if timetable.mapper is None:
         return {"datasets": datasets}
     mappers = {catalog.dataset(each): mapper for assets, mapper in timetable.mappers for each in assets.leaves()}
@@ -91,7 +91,7 @@ def _rules(dag: Dag, kind: str) -> dict[str, str]:
     return {"timetable": kind, "concurrency": "Allow", "missed": "RunAll" if dag.catchup else "RunOnce"}
 
 
-def _listed(dag: Dag, times: tuple[str, ...], findings: Findings) -> dict[str, Any] | None:
+def _listed(dag: Dag, times: tuple[str, ...], findings: Findings) -> dict[str, object] | None:
     kind, days = dag.timetable.kind, dag.timetable.days_listed
     if not times:
         findings.warn(dag, f"{kind} gives no due time")

@@ -72,7 +72,7 @@ class TaskCompiler:
         start = task.start_date if task.start_date != dag.start_date or early else ""
         return start, task.end_date if task.end_date != dag.end_date else ""
 
-    def _identity(self, task: Task) -> dict[str, Any]:
+    def _identity(self, task: Task) -> dict[str, object]:
         dates = (each and int(datetime.fromisoformat(each).timestamp() * 1000) for each in self._dates(task))
         past = "downstream" if task.waits_for_downstream else task.depends_on_past and "task"
         more = {key: value for key, value in zip(("startMs", "endMs", "past"), (*dates, past), strict=True) if value}

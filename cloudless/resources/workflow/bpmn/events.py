@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.resources.workflow.bpmn import mappings, tasks
 from cloudless.resources.workflow.bpmn.document import Element
@@ -43,7 +43,7 @@ def _trigger(source: Source, event: Element) -> tuple[str, Element]:
     return (found[0].tag.removesuffix(_SUFFIX), found[0]) if found else (NONE, event)
 
 
-def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = False) -> dict[str, Any]:
+def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = False) -> dict[str, object]:
     trigger, definition = trigger_of(source, event)
     opens_scope = in_event_subprocess and event.tag == "startEvent"
     supported = _OF_EVENT_SUBPROCESS if opens_scope else SUPPORTED[event.tag]
@@ -65,7 +65,7 @@ def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = Fal
     return {"kind": Kind.SET, "caught_error": error_code(source, event, definition), **fields}
 
 
-def _catching(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, Any]:
+def _catching(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, object]:
     if trigger == "timer":
         return {"kind": Kind.WAIT, "wait": _timer(source, event, definition)}
     if trigger == "message":
@@ -78,7 +78,7 @@ def _catching(source: Source, event: Element, trigger: str, definition: Element)
     return {"kind": Kind.SET}
 
 
-def _throwing(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, Any]:
+def _throwing(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, object]:
     if trigger == "message":
         return tasks.send(source, event, definition)
     if trigger == "signal":
@@ -185,7 +185,7 @@ def _timer(source: Source, event: Element, definition: Element) -> Wait:
     return Wait(timer, value)
 
 
-def _check(source: Source, event: Element, timer: Timer, time: Any) -> None:
+def _check(source: Source, event: Element, timer: Timer, time: object) -> None:
     try:
         timers.check(timer, time)
     except ExpressionError as error:

@@ -26,7 +26,7 @@ _DEPTH_MAX: Final = 16
 _DIGITS_MAX: Final = 15
 
 
-def schema_text(spec: WorkflowSpec, headers: Mapping[str, str], variables: Any) -> str:
+def schema_text(spec: WorkflowSpec, headers: Mapping[str, str], variables: object) -> str:
     """JSON, with the fields in the form's order. Empty if the task has no readable form."""
     text = form_of(spec, headers)
     try:
@@ -37,7 +37,7 @@ def schema_text(spec: WorkflowSpec, headers: Mapping[str, str], variables: Any) 
         return ""
 
 
-def _without_set_defaults(schema: dict[str, Any], value: Any) -> dict[str, Any]:
+def _without_set_defaults(schema: dict[str, Any], value: Any) -> dict[str, object]:
     """A form shows a field's default only if no variable fills the field."""
     if value is not None:
         schema.pop("default", None)
@@ -46,7 +46,7 @@ def _without_set_defaults(schema: dict[str, Any], value: Any) -> dict[str, Any]:
     return schema
 
 
-def schema_of(form: Any, context: Context | None = None) -> dict[str, Any]:
+def schema_of(form: object, context: Context | None = None) -> dict[str, Any]:
     """Without a `context`, the rules that are expressions are left out."""
     schema: dict[str, Any] = {}
     _Reader(context).add_components(schema, form, [], 0, shown=True)
@@ -75,7 +75,7 @@ def submitted(form: str, *, answer: dict[str, Any], variables: dict[str, Any], n
         return answer
 
 
-def _completed(schema: dict[str, Any], answer: dict[str, Any], variables: dict[str, Any]) -> dict[str, Any]:
+def _completed(schema: dict[str, Any], answer: dict[str, Any], variables: dict[str, Any]) -> dict[str, object]:
     result = dict(answer)
     for name, field in schema.get("properties", {}).items():
         given, known = answer.get(name), variables.get(name)
@@ -90,7 +90,7 @@ def _completed(schema: dict[str, Any], answer: dict[str, Any], variables: dict[s
     return result
 
 
-def _filled(value: Any) -> Any:
+def _filled(value: object) -> Any:
     """Without the fields that were left empty, to which only `required` applies."""
     if isinstance(value, dict):
         return {name: _filled(each) for name, each in value.items() if each not in (None, "", [])}
@@ -126,7 +126,7 @@ class _Reader:
                     self.add_components(field.setdefault("items", {}), each, [], depth + 1, shown=editable)
                     self._context = context
 
-    def _value(self, given: Any) -> Any:
+    def _value(self, given: object) -> Any:
         """None if it is an expression without a value."""
         if not (isinstance(given, str) and given.startswith("=")):
             return given
@@ -136,7 +136,7 @@ class _Reader:
         except ExpressionError:
             return None
 
-    def _rules(self, component: dict[str, Any]) -> dict[str, Any]:
+    def _rules(self, component: dict[str, object]) -> dict[str, Any]:
         given, digits = _part(component, "validate"), component.get("decimalDigits")
         rules = {keyword: _number(self._value(given.get(name))) for name, keyword in _LIMITS.items()}
         rules["pattern"] = _FORMATS.get(str(given.get("validationType"))) or given.get("pattern") or None
@@ -144,7 +144,7 @@ class _Reader:
         rules["multipleOf"] = _number(component.get("increment")) or precision
         return {keyword: rule for keyword, rule in rules.items() if rule is not None and self._usable(keyword, rule)}
 
-    def _usable(self, keyword: str, rule: Any) -> bool:
+    def _usable(self, keyword: str, rule: object) -> bool:
         """A pattern with a lookahead is not, for example."""
         try:
             schemas.check({keyword: rule}, self._budget)
@@ -161,7 +161,7 @@ def _field(schema: dict[str, Any], path: list[str], *, required: bool) -> dict[s
     return schema
 
 
-def _described(component: dict[str, Any], *, required: bool) -> dict[str, Any]:
+def _described(component: dict[str, object], *, required: bool) -> dict[str, Any]:
     kind, choices = str(component.get("type")), [each.get("value") for each in _objects(component, "values")]
     found = {
         "type": _TYPES.get(kind),
@@ -174,13 +174,13 @@ def _described(component: dict[str, Any], *, required: bool) -> dict[str, Any]:
     return {name: value for name, value in found.items() if value}
 
 
-def _default(component: dict[str, Any]) -> dict[str, Any]:
+def _default(component: dict[str, object]) -> dict[str, Any]:
     given = component.get("defaultValue")
     default = _number(given) if component.get("type") == "number" else given
     return {"default": default} if isinstance(default, str | int | float) and default != "" else {}
 
 
-def _number(value: Any) -> Any:
+def _number(value: object) -> object:
     """The form editor saves some numbers as text."""
     try:
         value = json.loads(value) if isinstance(value, str) else value
@@ -189,10 +189,10 @@ def _number(value: Any) -> Any:
     return value if type(value) in (int, float) else None
 
 
-def _part(component: dict[str, Any], name: str) -> dict[str, Any]:
+def _part(component: dict[str, object], name: str) -> dict[str, Any]:
     return part if isinstance(part := component.get(name), dict) else {}
 
 
-def _objects(owner: Any, name: str) -> list[dict[str, Any]]:
+def _objects(owner: object, name: str) -> list[dict[str, Any]]:
     items = owner.get(name) if isinstance(owner, dict) else None
     return [each for each in items if isinstance(each, dict)] if isinstance(items, list) else []

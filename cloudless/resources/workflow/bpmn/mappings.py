@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from cloudless.resources.workflow.bpmn import rest_connector
 from cloudless.resources.workflow.bpmn.document import Element
@@ -55,7 +55,7 @@ def object_of(assignments: Sequence[Assignment]) -> Value:
     return Value(Language.CEL, "{" + ", ".join(f"{name}: vars[{name}]" for name in names) + "}")
 
 
-def repetition(source: Source, owner: Element) -> dict[str, Any]:
+def repetition(source: Source, owner: Element) -> dict[str, object]:
     """The fields of the node that its multi-instance or loop marker gives."""
     if (marker := owner.child("multiInstanceLoopCharacteristics")) is not None:
         return {"each": _each(source, owner, marker)}

@@ -43,7 +43,7 @@ _OF_OTHER_ENGINES: Final = re.compile(
 )
 
 
-def constant(value: Any) -> Value:
+def constant(value: object) -> Value:
     return Value(Language.JSON, json_values.encode(value))
 
 

@@ -46,7 +46,7 @@ def worker(source: Source, owner: Element, holder: Element | None = None) -> dic
     return None
 
 
-def _job(source: Source, owner: Element, task_type: str, attempts: str = "", **more: str) -> dict[str, Any]:
+def _job(source: Source, owner: Element, task_type: str, attempts: str = "", **more: str) -> dict[str, object]:
     if attempts.startswith("=") and not attempts.strip('=" ').isdecimal():
         source.warn(
             owner, f"the expression for retries is not applied, so it has {_ATTEMPTS} attempts", "write a number"
@@ -81,7 +81,7 @@ def decision_id(called: Element) -> str:
     return (found[1] or found[2]) if found else ""
 
 
-def business_rule(source: Source, owner: Element) -> dict[str, Any]:
+def business_rule(source: Source, owner: Element) -> dict[str, object]:
     called = owner.extension("zeebe:calledDecision") or owner
     decision = called.get("decisionId") or owner.get("camunda:decisionRef")
     if not decision:
@@ -100,7 +100,7 @@ def business_rule(source: Source, owner: Element) -> dict[str, Any]:
     return _job(source, owner, decision, resultVariable=result)
 
 
-def script(source: Source, owner: Element) -> dict[str, Any]:
+def script(source: Source, owner: Element) -> dict[str, object]:
     if (found := worker(source, owner)) is not None:
         return found
     zeebe, body, language = owner.extension("zeebe:script"), owner.child("script"), owner.get("scriptFormat")
@@ -167,7 +167,7 @@ def send(source: Source, owner: Element, holder: Element | None = None) -> dict[
     return {"kind": Kind.SET, "publish": Publish(name, key, payload, ttl_ms)}
 
 
-def user(source: Source, owner: Element) -> dict[str, Any]:
+def user(source: Source, owner: Element) -> dict[str, object]:
     zeebe = owner.extension("zeebe:assignmentDefinition") or owner
     assignee, users, groups = (
         zeebe.get(name) or owner.get(f"camunda:{name}") or owner.get(f"other:{name}")

@@ -26,7 +26,7 @@ _REASON_CHARS_MAX: Final = 200
 _FENCE: Final = re.compile(r"\A```[a-zA-Z]{0,10}\n(.*)```\Z", re.DOTALL)
 
 
-def as_text(value: Any) -> str:
+def as_text(value: object) -> str:
     """A template that is one expression gives a value of any type."""
     return value if isinstance(value, str) else "" if value is None else json_values.encode(value)
 
@@ -43,7 +43,7 @@ def task_of(given: Mapping[str, Any]) -> Mapping[str, Any]:
     return task
 
 
-def _for_history(text: str) -> dict[str, Any]:
+def _for_history(text: str) -> dict[str, object]:
     """A small JSON answer is kept as a value, in which a mask finds fields. Of any other, the start is kept."""
     if len(text) <= _REJECTED_BYTES_MAX:
         with contextlib.suppress(InvalidArgument):

@@ -32,7 +32,7 @@ class Reply:
     unavailable: bool = False
 
 
-def reply(mode: str, prompt: str, schema: Any, *, attempt: int) -> Reply:
+def reply(mode: str, prompt: str, schema: object, *, attempt: int) -> Reply:
     """`schema` is None if the answer is plain text. `attempt` is the step's, from 1."""
     if mode == FAIL_ONCE and attempt <= 1:
         return Reply(unavailable=True)
@@ -49,10 +49,10 @@ def reply(mode: str, prompt: str, schema: Any, *, attempt: int) -> Reply:
 class _Example:
     """Builds a value of a schema. For keywords that it cannot meet, such as `pattern`, give `examples`."""
 
-    def __init__(self, root: Any, word: str) -> None:
+    def __init__(self, root: object, word: str) -> None:
         self._root, self._word, self._left = root, word, _SIZE_MAX
 
-    def of(self, schema: Any, depth: int) -> Any:
+    def of(self, schema: object, depth: int) -> Any:
         self._left -= 1
         if not isinstance(schema, Mapping) or depth > _DEPTH_MAX or self._left < 0:
             return None
@@ -87,7 +87,7 @@ class _Example:
         self._left -= taken
         return taken
 
-    def _merged(self, schema: Mapping[str, Any]) -> dict[str, Any] | None:
+    def _merged(self, schema: Mapping[str, Any]) -> dict[str, object] | None:
         """The schema with one reference or combination resolved; None if it has none."""
         keyword = next((each for each in ("$ref", "allOf", "anyOf", "oneOf") if each in schema), None)
         if keyword is None:
@@ -101,14 +101,14 @@ class _Example:
                 merged[key] = each if not both else merged[key] + each if key == "required" else merged[key] | each
         return merged
 
-    def _target(self, reference: str) -> Any:
+    def _target(self, reference: str) -> object:
         found = self._root
         for name in reference.split("/")[1:]:
             found = found.get(name.replace("~1", "/").replace("~0", "~")) if isinstance(found, Mapping) else None
         return found
 
 
-def _type_of(schema: Mapping[str, Any]) -> str:
+def _type_of(schema: Mapping[str, object]) -> str:
     kind = schema.get("type") or ("object" if "properties" in schema or "required" in schema else "string")
     return str(next((each for each in kind if each != "null"), "null") if isinstance(kind, list) else kind)
 

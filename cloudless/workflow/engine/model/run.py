@@ -279,7 +279,7 @@ def ancestry(tokens: Mapping[int, Token], token_id: int) -> Iterator[int]:
         token_id = token.parent if token is not None else 0
 
 
-def visible_variables(run: Run, token_id: int = ROOT_TOKEN) -> dict[str, Any]:
+def visible_variables(run: Run, token_id: int = ROOT_TOKEN) -> dict[str, object]:
     found: dict[str, str] = {}
     for scope in ancestry(run.tokens, token_id):
         for name, text in run.values.get(scope, {}).items():

@@ -27,7 +27,7 @@ _CEL_CHAR_COST: Final = 6
 _FEEL_CHAR_COST: Final = 10
 
 
-def value_of(template: Any) -> Value:
+def value_of(template: object) -> Value:
     """The value for JSON whose strings may hold expressions."""
     language = Language.TEMPLATE if any(templates.strings(template)) else Language.JSON
     return Value(language, json_values.encode(template))

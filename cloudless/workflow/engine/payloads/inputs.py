@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from cloudless.workflow.engine.values import json_values
 
 
-def defaults_of(schema: Any) -> dict[str, Any]:
+def defaults_of(schema: object) -> dict[str, object]:
     """The `default` of each top-level property of a JSON Schema."""
     properties = schema.get("properties", {}) if isinstance(schema, dict) else {}
     return {name: each["default"] for name, each in properties.items() if isinstance(each, dict) and "default" in each}

@@ -44,7 +44,7 @@ class Mask:
                 self._copies_bytes += json_values.size(value)
                 self._pattern = None
 
-    def _hidden(self, value: Any, hidden: bool) -> Iterator[str]:
+    def _hidden(self, value: object, hidden: bool) -> Iterator[str]:
         if isinstance(value, dict):
             for name, each in value.items():
                 yield from self._hidden(each, hidden or name.casefold() in self._names)
@@ -90,7 +90,7 @@ class Mask:
         return MASKED if value is not None and not isinstance(value, bool) and str(value) in self._copies else value
 
 
-def _any_of(values: Iterable[str]) -> Any:
+def _any_of(values: Iterable[str]) -> object:
     import re2  # its time does not grow with the number of values
 
     options = re2.Options()

@@ -41,7 +41,7 @@ def duration_ms(text: str) -> int:
     return duration.microseconds // 1000
 
 
-def due_ms(timer: Timer, value: Any, *, since_ms: int, fired: int) -> int | None:
+def due_ms(timer: Timer, value: object, *, since_ms: int, fired: int) -> int | None:
     """When a timer that has fired `fired` times is due next, counted from `since_ms`; None: never again. Raises
     ExpressionError for a value that is no such timer."""
     if not isinstance(value, str) or len(value) > _CHARS_MAX:

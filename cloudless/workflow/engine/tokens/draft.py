@@ -196,7 +196,7 @@ class RunDraft:
             message = "the step would write more than 1 MiB at once; set fewer or smaller variables in one step"
             raise Blocked("ChangeTooLarge", message, incident=True)
 
-    def set_header(self, **fields: Any) -> None:
+    def set_header(self, **fields: object) -> None:
         self.header = replace(self.header, **fields)
 
     def send(self, effect: Effect) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.model.graph import Node
@@ -59,7 +59,7 @@ def _start(draft: RunDraft, node: Node, scope: Scope) -> None:
     draft.put(token.id, INPUT, text)
 
 
-def _fact(draft: RunDraft, token: Token, event: str, failure: Failure | None) -> dict[str, Any]:
+def _fact(draft: RunDraft, token: Token, event: str, failure: Failure | None) -> dict[str, object]:
     node = draft.node(token)
     return {
         "type": event,

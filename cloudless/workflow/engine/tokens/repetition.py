@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -155,7 +155,7 @@ def _loop(draft: RunDraft, body: Token, loop: Loop) -> None:
         draft.update(body, stage=Stage.LEAVE, failure=None)
 
 
-def _start_item(draft: RunDraft, body: Token, variables: dict[str, Any]) -> Token:
+def _start_item(draft: RunDraft, body: Token, variables: dict[str, object]) -> Token:
     texts = {VARIABLE + name: json_values.encode(value) for name, value in variables.items() if name}
     draft.require_room([(0, name, text) for name, text in texts.items()])
     item = draft.spawn(body.node, body.id, role=Role.ITEM, index=body.count)
@@ -191,7 +191,7 @@ def leave(draft: RunDraft, item: Token, state: StepState) -> None:
         draft.update(outcomes.stop_attempt(draft, draft.tokens[body.id]), count=body.total)
 
 
-def _counts(body: Token, *, active: int) -> dict[str, Any]:
+def _counts(body: Token, *, active: int) -> dict[str, object]:
     """The variables of a completion condition, under their names in the BPMN specification and in Camunda 7."""
     counts = {"Instances": body.total, "ActiveInstances": active, "CompletedInstances": body.count - active}
     return {"numberOfTerminatedInstances": 0} | {

@@ -44,7 +44,7 @@ _decode_items: Final = lru_cache(8)(json_values.decode)  # each item reads the l
 class Scope:
     """The `Context` of a token. `extra` hides its variables, and `facts` its facts."""
 
-    def __init__(self, draft: RunDraft, token: Token, **facts: Any) -> None:
+    def __init__(self, draft: RunDraft, token: Token, **facts: object) -> None:
         self.now_ms = draft.now_ms
         self.extra: dict[str, Any] = {}
         self._draft, self._token, self._facts = draft, token, facts
@@ -54,14 +54,14 @@ class Scope:
     def charge(self, cost: int) -> None:
         self._draft.cost += cost
 
-    def _decode(self, text: str | None) -> Any:
+    def _decode(self, text: str | None) -> object:
         if text is None:
             return None
         self.charge(len(text) // _BYTES_PER_COST)
         # A BPMN process has no large outputs, and FEEL has no type for them.
         return large.decode(text) if self._draft.graph.root.keeps_steps else json_values.decode(text)
 
-    def variable(self, name: str) -> Any:
+    def variable(self, name: str) -> object:
         if name in self.extra:
             return self.extra[name]
         for owner in self._chain:
@@ -97,7 +97,7 @@ class Scope:
     def step_names(self) -> list[str]:
         return sorted({node.name for _, node in self._steps() if node.name})
 
-    def fact(self, name: str) -> Any:
+    def fact(self, name: str) -> object:
         draft, token = self._draft, self._token
         if name in self._facts:
             return self._facts[name]
@@ -120,7 +120,7 @@ class Scope:
             return run_facts(draft.origin) | _ending_facts(draft.header.ending)
         return self._of_item(name)
 
-    def _of_item(self, name: str) -> Any:
+    def _of_item(self, name: str) -> object:
         draft = self._draft
         for item in (draft.tokens[owner] for owner in self._chain if draft.tokens[owner].role is Role.ITEM):
             if name == "index":
@@ -188,28 +188,28 @@ class Scope:
             self.extra |= value
         return found
 
-    def _or_none(self, name: str) -> Any:
+    def _or_none(self, name: str) -> object:
         try:
             return self.variable(name)
         except KeyError:
             return None
 
 
-def item_at(items: str, index: int) -> Any:
+def item_at(items: str, index: int) -> object:
     """`items` is a list, or a reference to one."""
     value = _decode_items(items)
     reference = large.reference_of(value)
     return value[index] if reference is None else reference.element(index).value()
 
 
-def _with_field(base: Any, path: Sequence[str], value: Any) -> Any:
+def _with_field(base: object, path: Sequence[str], value: object) -> object:
     if not path:
         return value
     base = base if isinstance(base, dict) else {}
     return {**base, path[0]: _with_field(base.get(path[0]), path[1:], value)}
 
 
-def run_facts(origin: Origin) -> dict[str, Any]:
+def run_facts(origin: Origin) -> dict[str, object]:
     """The value of `run` in expressions."""
     date, time = timestamp(origin.date_ms + origin.utc_offset_ms)[:10], timestamp(origin.date_ms)
     same = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
@@ -219,7 +219,7 @@ def run_facts(origin: Origin) -> dict[str, Any]:
     return {"id": str(origin.id), "version": origin.generation, **times, **same}
 
 
-def _ending_facts(ending: Ending | None) -> dict[str, Any]:
+def _ending_facts(ending: Ending | None) -> dict[str, object]:
     if ending is None:
         return {}
     failure = ending.failure
@@ -231,7 +231,7 @@ def timestamp(time_ms: int) -> str:
     return (EPOCH + timedelta(milliseconds=time_ms)).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 
-def as_name(value: Any, what: str) -> str:
+def as_name(value: object, what: str) -> str:
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     if isinstance(value, bool) or not isinstance(value, str | int):
@@ -248,7 +248,9 @@ def stored(value: Any, what: str) -> str:
         raise Blocked(error.reason, error.message, incident=error.reason != "InvalidJson") from None
 
 
-def assign(draft: RunDraft, token_id: int, variables: Mapping[str, Any], *, local: bool, other_bytes: int = 0) -> None:
+def assign(
+    draft: RunDraft, token_id: int, variables: Mapping[str, object], *, local: bool, other_bytes: int = 0
+) -> None:
     """Sets all or none: on the token if `local`, else on the nearest token that has the variable, or on the root."""
     chain = [token_id] if local else list(ancestry(draft.tokens, token_id))
     writes = []

@@ -7,7 +7,7 @@ if the new version has no place for a live step, or if a kept result could not h
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -66,7 +66,7 @@ def _misfit(why: str, remedy: str) -> FailedPrecondition:
     return FailedPrecondition(f"the run does not fit the new version: {why}", reason="DoesNotFit", remedy=remedy)
 
 
-def _shape(node: Node) -> tuple[Any, ...]:
+def _shape(node: Node) -> tuple[object, ...]:
     """What the tokens and the result of a node rely on."""
     wait = node.wait and (node.wait.timer is None, node.host, node.interrupting)
     race = node.split is Split.RACE and node.targets

@@ -28,7 +28,7 @@ def decode(text: str) -> Any:
 
 
 @lru_cache(8)
-def _decode_large(text: str) -> Any:
+def _decode_large(text: str) -> object:
     return json.loads(text)
 
 
@@ -68,7 +68,7 @@ def checked(value: Any, what: str) -> str:
     return text
 
 
-def _depth(value: Any) -> int:
+def _depth(value: object) -> int:
     depth, level = 0, [value]
     while level := [each for each in level if isinstance(each, dict | list | tuple)]:
         allowance.spend(len(level) // 4)

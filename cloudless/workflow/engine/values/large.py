@@ -47,7 +47,7 @@ class Reference(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_
         return self.items if self.index is None else 0
 
 
-def reference_of(value: Any) -> Reference | None:
+def reference_of(value: object) -> Reference | None:
     if not isinstance(value, dict) or len(value) != 1 or _KEY not in value:
         return None
     try:
@@ -79,7 +79,7 @@ def decode(text: str) -> Any:
     return opaque(value) if _OPENING in text else value
 
 
-def opaque(value: Any) -> Any:
+def opaque(value: Any) -> object:
     if isinstance(value, list):
         return [opaque(each) for each in value]
     if (found := reference_of(value)) is not None:

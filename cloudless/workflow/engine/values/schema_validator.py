@@ -45,12 +45,12 @@ def matches(pattern: str, text: str, meter: Meter) -> bool:
     return regexes.search(pattern, text, meter)
 
 
-def _pattern(_validator: Any, pattern: str, instance: Any, _schema: Any) -> _Errors:
+def _pattern(_validator: object, pattern: str, instance: object, _schema: object) -> _Errors:
     if isinstance(instance, str) and not matches(pattern, instance, _WORK.get().meter):
         yield ValidationError("")
 
 
-def _pattern_properties(validator: Any, patterns: dict[str, Any], instance: Any, _schema: Any) -> _Errors:
+def _pattern_properties(validator: Any, patterns: dict[str, object], instance: Any, _schema: object) -> _Errors:
     for pattern, schema in patterns.items() if isinstance(instance, dict) else ():
         for key, value in instance.items():
             if matches(pattern, key, _WORK.get().meter):
@@ -68,7 +68,7 @@ def _additional_properties(validator: Any, rule: Any, instance: Any, schema: dic
         yield from validator.descend(value, rule, path=key)
 
 
-def _identity(value: Any, meter: Meter) -> str:
+def _identity(value: object, meter: Meter) -> str:
     """Equal for equal values: 1.0 is 1, and true is not. It is text, since an author could choose numbers whose
     hashes collide."""
     meter.spend(1)
@@ -82,14 +82,14 @@ def _identity(value: Any, meter: Meter) -> str:
     return text
 
 
-def _unique_items(_validator: Any, unique: bool, instance: Any, _schema: Any) -> _Errors:
+def _unique_items(_validator: object, unique: bool, instance: object, _schema: object) -> _Errors:
     if not unique or not isinstance(instance, list):
         return
     if len({_identity(each, _WORK.get().meter) for each in instance}) < len(instance):
         yield ValidationError("")
 
 
-def _enum(_validator: Any, allowed: list[Any], instance: Any, _schema: Any) -> _Errors:
+def _enum(_validator: object, allowed: list[object], instance: object, _schema: object) -> _Errors:
     meter = _WORK.get().meter
     if isinstance(instance, str):
         found = instance in allowed
@@ -99,7 +99,7 @@ def _enum(_validator: Any, allowed: list[Any], instance: Any, _schema: Any) -> _
         yield ValidationError("")
 
 
-def _multiple_of(validator: Any, factor: float, instance: Any, _schema: Any) -> _Errors:
+def _multiple_of(validator: Any, factor: float, instance: Any, _schema: object) -> _Errors:
     """By their decimal digits: 19.99 is a multiple of 0.01."""
     if validator.is_type(instance, "number"):
         texts = repr(instance), repr(factor)
@@ -108,7 +108,7 @@ def _multiple_of(validator: Any, factor: float, instance: Any, _schema: Any) -> 
             yield ValidationError("")
 
 
-def _entries(value: Any) -> int:
+def _entries(value: object) -> int:
     return len(value) if isinstance(value, list | dict) else 0
 
 
@@ -157,7 +157,7 @@ _library_descend: Final = _Validator.descend
 _library_is_valid: Final = _Validator.is_valid
 
 
-def _evolve(self: Any, *, schema: Any, _resolver: Any = None) -> Any:
+def _evolve(self: Any, *, schema: Any, _resolver: Any = None) -> object:
     """The library's version switches class when a subschema has `$schema`."""
     work = _WORK.get()
     work.meter.spend(_SUBSCHEMA_COST + _entries(schema) // 4 + work.surcharge)
@@ -165,12 +165,12 @@ def _evolve(self: Any, *, schema: Any, _resolver: Any = None) -> Any:
     return _Validator(schema, registry=_REGISTRY, _resolver=_resolver or self._resolver)
 
 
-def _descend(self: Any, instance: Any, schema: Any, **where: Any) -> Any:
+def _descend(self: object, instance: object, schema: object, **where: object) -> object:
     _WORK.get().meter.spend(1)
     return _library_descend(self, instance, _NOTHING if schema is False else schema, **where)
 
 
-def _is_valid(self: Any, instance: Any) -> Any:
+def _is_valid(self: object, instance: object) -> object:
     _WORK.get().meter.spend(1)
     return _library_is_valid(self, instance)
 

@@ -87,12 +87,12 @@ def _rule(error: Any) -> str:
     return f"violates {keyword}" if keyword in _HOLD_ONE + _HOLD_LIST else f"violates {keyword}: {_shown(rule)}"
 
 
-def _shown(rule: Any) -> str:
+def _shown(rule: object) -> str:
     text = json_values.encode(rule)
     return text if len(text) <= _SHOWN_CHARS_MAX else text[:_SHOWN_CHARS_MAX] + "..."
 
 
-def subschemas(schema: Any, path: _Path = ()) -> Iterator[tuple[_Path, Any]]:
+def subschemas(schema: object, path: _Path = ()) -> Iterator[tuple[_Path, object]]:
     yield path, schema
     for keyword, held in schema.items() if isinstance(schema, dict) else ():
         if keyword in _HOLD_ONE:
@@ -129,7 +129,7 @@ def _place(path: _Path) -> str:
     return "/".join(("#", *path))[:_SHOWN_CHARS_MAX]
 
 
-def _unsupported(path: _Path, part: dict[str, Any], parts: dict[_Path, Any]) -> str | None:
+def _unsupported(path: _Path, part: dict[str, object], parts: dict[_Path, object]) -> str | None:
     if keyword := next((each for each in _REFUSED if each in part), None):
         return f"{keyword} is not supported; {_REFUSED[keyword]}"
     if "$id" in part and path:

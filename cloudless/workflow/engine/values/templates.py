@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import Any, Final
+from typing import Final
 
 from cloudless.workflow.expressions.cel import functions
 from cloudless.workflow.expressions.cel.interpreter import Interpreter
@@ -101,7 +101,7 @@ def _is_one(parts: tuple[str, ...]) -> bool:
     return len(parts) == 3 and not parts[0] and not parts[2]
 
 
-def strings(template: Any) -> Iterator[str]:
+def strings(template: object) -> Iterator[str]:
     """Yields the strings that need template expansion."""
     todo = [template]
     while todo:
@@ -112,7 +112,7 @@ def strings(template: Any) -> Iterator[str]:
             todo += reversed(each.values() if isinstance(each, dict) else each)
 
 
-def fill(template: Any, interpreter: Interpreter, meter: Meter, depth: int = 0) -> Any:
+def fill(template: object, interpreter: Interpreter, meter: Meter, depth: int = 0) -> object:
     """Raises ExpressionError."""
     meter.spend(1)
     if isinstance(template, dict):

@@ -55,7 +55,7 @@ _SAFE_ERRORS: Final = ("divide by zero", "modulus by zero", "overflow", "out of 
 _LIBRARY_COST: Final = 15
 
 
-def call(name: str, arguments: Sequence[Any], meter: Meter) -> Any:
+def call(name: str, arguments: Sequence[object], meter: Meter) -> Any:
     """Raises ExpressionError."""
     own = _OWN.get(name)
     result = NotImplemented if own is None else own(meter, *arguments)
@@ -64,7 +64,7 @@ def call(name: str, arguments: Sequence[Any], meter: Meter) -> Any:
     return _library_call(name, arguments, meter) if result is NotImplemented else result
 
 
-def _binary(name: str, left: Any, right: Any, meter: Meter) -> Any:
+def _binary(name: str, left: Any, right: Any, meter: Meter) -> object:
     """The frequent cases, for which a call of the library would take most of the time."""
     kind, other = type(left), type(right)
     if name in _ORDERS and kind in NUMBERS and other in NUMBERS:
@@ -84,7 +84,7 @@ def _binary(name: str, left: Any, right: Any, meter: Meter) -> Any:
     return NotImplemented
 
 
-def mismatch(name: str, arguments: Sequence[Any]) -> ExpressionError:
+def mismatch(name: str, arguments: Sequence[object]) -> ExpressionError:
     types = [type_name(each) for each in arguments]
     if name[0] != "_":
         return ExpressionError(f"{name.strip('._').replace('@', '')} is not defined for ({', '.join(types)})")
@@ -126,7 +126,7 @@ def _library_call(name: str, arguments: Sequence[Any], meter: Meter) -> Any:
     raise ExpressionError(f"{name.strip('._')} failed for ({', '.join(map(type_name, arguments))}): {why}")
 
 
-def _pay_for_growth(name: str, arguments: Sequence[Any], meter: Meter) -> None:
+def _pay_for_growth(name: str, arguments: Sequence[object], meter: Meter) -> None:
     """For the functions whose work or result can exceed the size of their arguments."""
     first, second, third = (each if type(each) is str else "" for each in (*arguments, "", "")[:3])
     if name in (".indexOf", ".lastIndexOf", ".split", ".replace"):
@@ -165,13 +165,13 @@ def _program(name: str, wrappers: tuple[str, ...]) -> Any:
     return syntax.environment().compile(text, disable_check=True)
 
 
-def _size(_meter: Meter, value: Any) -> Any:
+def _size(_meter: Meter, value: Any) -> object:
     if type(value) is LargeValue and value.length:
         return value.length
     return len(value) if type(value) in (str, bytes, list, dict) else NotImplemented
 
 
-def _in(meter: Meter, value: Any, container: Any) -> bool:
+def _in(meter: Meter, value: object, container: object) -> bool:
     if type(container) is dict:
         return key_of(value, meter) in container
     if type(container) is list:
@@ -179,19 +179,19 @@ def _in(meter: Meter, value: Any, container: Any) -> bool:
     raise ExpressionError(f"in needs a list or a map, not {type_name(container)}")
 
 
-def _matches(meter: Meter, text: Any, pattern: Any) -> bool:
+def _matches(meter: Meter, text: object, pattern: object) -> bool:
     if type(text) is not str or type(pattern) is not str:
         raise mismatch("matches", (text, pattern))
     return regexes.search(pattern, text, meter)
 
 
-def json_text(meter: Meter, value: Any) -> str:
+def json_text(meter: Meter, value: object) -> str:
     text = json.dumps(meter.json(value, to_json), ensure_ascii=False, sort_keys=True, separators=(",", ":"))
     meter.text(len(text))
     return text
 
 
-def _from_json(meter: Meter, text: Any) -> Any:
+def _from_json(meter: Meter, text: object) -> object:
     if type(text) is not str:
         raise mismatch("fromJson", (text,))
     meter.spend(5 + len(text) // 8)
@@ -203,7 +203,7 @@ def _from_json(meter: Meter, text: Any) -> Any:
     return value
 
 
-def _url_encode(meter: Meter, value: Any) -> str:
+def _url_encode(meter: Meter, value: object) -> str:
     text = as_text(meter, value)
     meter.spend(len(text.encode()) // 8)
     if text in (".", ".."):  # a client resolves them, also if they are encoded
@@ -211,7 +211,7 @@ def _url_encode(meter: Meter, value: Any) -> str:
     return quote(text, safe="")
 
 
-def as_text(meter: Meter, value: Any) -> str:
+def as_text(meter: Meter, value: object) -> str:
     """A value as it appears within a longer string."""
     value = meter.json(value, to_json) if type(value) not in (list, dict) else value
     return value if type(value) is str else json_text(meter, value)
@@ -224,7 +224,7 @@ def _base64_encode(meter: Meter, value: Any) -> str:
     return base64.b64encode(value.encode() if type(value) is str else value).decode()
 
 
-def _base64_decode(meter: Meter, text: Any) -> bytes:
+def _base64_decode(meter: Meter, text: object) -> bytes:
     if type(text) is not str:
         raise mismatch("base64.decode", (text,))
     meter.text(len(text))
@@ -234,13 +234,13 @@ def _base64_decode(meter: Meter, text: Any) -> bytes:
         raise ExpressionError("base64.decode failed: the text is not valid Base64") from None
 
 
-def _value(_meter: Meter, maybe: Any) -> Any:
+def _value(_meter: Meter, maybe: object) -> object:
     if type(maybe) is not Maybe or not maybe.present:
         raise ExpressionError("value() needs an optional that has a value")
     return maybe.value
 
 
-def _has_value(_meter: Meter, maybe: Any) -> bool:
+def _has_value(_meter: Meter, maybe: object) -> bool:
     if type(maybe) is not Maybe:
         raise mismatch("hasValue", (maybe,))
     return maybe.present

@@ -38,7 +38,7 @@ class Interpreter:
         self._meter.spend(1)
         return _KINDS[tree.kind](self, tree)
 
-    def _attempt(self, tree: Tree) -> Any:
+    def _attempt(self, tree: Tree) -> object:
         """The value, or the error: logical operators and macros go on after one."""
         try:
             return self._value(tree)
@@ -48,13 +48,13 @@ class Interpreter:
             self._meter.spend(_ERROR_COST)
             return ExpressionError(*error.args)
 
-    def _local(self, tree: Tree) -> Any:
+    def _local(self, tree: Tree) -> object:
         value = self._locals[tree.value]
         if type(value) is ExpressionError:
             raise ExpressionError(*value.args)
         return value
 
-    def _lookup(self, table: str, name: Any) -> Any:
+    def _lookup(self, table: str, name: object) -> Any:
         if type(name) is not str:
             return _ABSENT
         if (table, name) not in self._read:
@@ -67,12 +67,12 @@ class Interpreter:
                 self._read[table, name] = _ABSENT
         return self._read[table, name]
 
-    def _fact(self, tree: Tree) -> Any:
+    def _fact(self, tree: Tree) -> object:
         if (value := self._lookup("", tree.value)) is _ABSENT:
             raise ExpressionError(f"{tree.value} is not available here")
         return value
 
-    def _table(self, tree: Tree) -> Any:
+    def _table(self, tree: Tree) -> object:
         if ("", tree.value) not in self._read:
             names = self._context.variable_names() if tree.value == "vars" else self._context.step_names()
             self._read["", tree.value] = {name: self._lookup(tree.value, name) for name in names}
@@ -107,7 +107,7 @@ class Interpreter:
             raise ExpressionError(f"{_path(source)} has no {_part(tree)}{advice}")
         return found
 
-    def _map(self, tree: Tree) -> Any:
+    def _map(self, tree: Tree) -> object:
         result = {}
         for key_tree, value in zip(tree.parts[::2], tree.parts[1::2], strict=True):
             key = key_of(self._value(key_tree), self._meter)
@@ -116,12 +116,12 @@ class Interpreter:
             result[key] = self._value(value)
         return result
 
-    def _call(self, tree: Tree) -> Any:
+    def _call(self, tree: Tree) -> object:
         if (special := _SPECIAL.get(tree.value)) is not None:
             return special(self, tree)
         return functions.call(tree.value, [self._value(part) for part in tree.parts], self._meter)
 
-    def _logic(self, tree: Tree) -> Any:
+    def _logic(self, tree: Tree) -> object:
         decisive, problem = tree.value == "_||_", None
         for part in tree.parts:
             value = self._attempt(part)
@@ -133,7 +133,7 @@ class Interpreter:
             raise problem
         return not decisive
 
-    def _choice(self, tree: Tree) -> Any:
+    def _choice(self, tree: Tree) -> object:
         condition = self._value(tree.parts[0])
         if type(condition) is not bool:
             raise _not_bool(tree.parts[0], condition)
@@ -146,7 +146,7 @@ class Interpreter:
             return left
         return functions.call("_+_", (left, right), self._meter)
 
-    def _otherwise(self, tree: Tree) -> Any:
+    def _otherwise(self, tree: Tree) -> object:
         maybe = self._value(tree.parts[0])
         if type(maybe) is not Maybe:
             raise ExpressionError(f"{tree.value[1:]} needs an optional, as in a.?b{tree.value}(c)")
@@ -154,7 +154,7 @@ class Interpreter:
             return self._value(tree.parts[1])
         return maybe.value if tree.value == ".orValue" else maybe
 
-    def _fold(self, tree: Tree) -> Any:
+    def _fold(self, tree: Tree) -> object:
         (item, accumulator), (source, start, condition, step, result) = tree.value, tree.parts
         items = self._value(source)
         if type(items) is dict:
@@ -175,7 +175,7 @@ class Interpreter:
             self._locals = outer
 
 
-def _not_bool(tree: Tree, value: Any) -> ExpressionError:
+def _not_bool(tree: Tree, value: object) -> ExpressionError:
     return ExpressionError(f"{_path(tree)} is of type {type_name(value)}, not bool")
 
 

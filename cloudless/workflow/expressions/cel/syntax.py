@@ -98,7 +98,7 @@ def _tree(data: bytes, depth: int) -> Tree:
     raise ExpressionError("messages, and optional entries of lists and maps, are not supported")
 
 
-def _constant(fields: _Message) -> Any:
+def _constant(fields: _Message) -> object:
     ((number, (value,)),) = fields.items()
     match number:
         case 1:

@@ -43,13 +43,13 @@ TYPE_NAMES: Final[dict[type, str]] = {
 NUMBERS: Final = (int, UInt, float)
 
 
-def type_name(value: Any) -> str:
+def type_name(value: object) -> str:
     if type(value) is LargeValue:  # only a step that reads it knows its type
         raise value.unreadable()
     return "null" if value is None else TYPE_NAMES[type(value)]
 
 
-def key_of(value: Any, meter: Meter) -> Any:
+def key_of(value: object, meter: Meter) -> Any:
     if type(value) is bool:
         return BoolKey(value)
     if type(value) is str:
@@ -59,7 +59,7 @@ def key_of(value: Any, meter: Meter) -> Any:
     return value
 
 
-def sorted_keys(mapping: dict[Any, Any], meter: Meter) -> list[Any]:
+def sorted_keys(mapping: dict[object, object], meter: Meter) -> list[object]:
     meter.spend(len(mapping))
     meter.text(sum(len(key) for key in mapping if type(key) is str))
     keys = [key.value if type(key) is BoolKey else key for key in mapping]
@@ -110,6 +110,6 @@ def to_json(value: Any) -> Any:
     return value.name
 
 
-def to_result(value: Any) -> Any:
+def to_result(value: object) -> object:
     """As `to_json`, for the result of a whole expression."""
     return value.reference if type(value) is LargeValue else to_json(value)

@@ -76,11 +76,11 @@ def call(name: str, values: list[Any], names: Sequence[str], meter: Meter) -> An
     return None
 
 
-def _has_size(value: Any) -> bool:
+def _has_size(value: object) -> bool:
     return type(value) in (str, list, dict)
 
 
-def _converted(value: Any, types: tuple[type, ...]) -> Any:
+def _converted(value: object, types: tuple[type, ...]) -> object:
     """A list of one item stands for the item, and the other way round."""
     if type(value) in types or value is None:
         return value

@@ -104,7 +104,7 @@ class _Evaluator:
         self._trees: dict[tuple[str, bool], Tree] = {}  # the caller has paid for parsing each cell once
         self._calls = 0
 
-    def decide(self, decision: Decision, required: dict[str, Any], trace: Trace | None) -> Any:
+    def decide(self, decision: Decision, required: dict[str, object], trace: Trace | None) -> object:
         if (parameters := decision.parameters) is None:
             return self._logic(decision.logic, (required,), trace)
 
@@ -121,7 +121,7 @@ class _Evaluator:
 
         return Function(parameters, call)
 
-    def _logic(self, logic: Table | str, scopes: Scopes, trace: Trace | None = None) -> Any:
+    def _logic(self, logic: Table | str, scopes: Scopes, trace: Trace | None = None) -> object:
         return self._value(logic, scopes) if isinstance(logic, str) else self._table(logic, scopes, trace)
 
     def _tree(self, text: str, *, tests: bool) -> Tree:
@@ -129,11 +129,11 @@ class _Evaluator:
             self._trees[text, tests] = parse_cell(text, self._names, tests=tests)
         return self._trees[text, tests]
 
-    def _value(self, text: str, scopes: Scopes) -> Any:
+    def _value(self, text: str, scopes: Scopes) -> object:
         self._meter.spend(1)
         return self._feel.value(self._tree(text, tests=False), scopes) if text else None
 
-    def _table(self, table: Table, scopes: Scopes, trace: Trace | None) -> Any:
+    def _table(self, table: Table, scopes: Scopes, trace: Trace | None) -> object:
         hits = dict(islice(self._hits(table, scopes), 1 if table.hit_policy == "FIRST" else None))
         rows = [[self._value(each, scopes) for each in rule.results] for rule in hits.values()]
         if trace is not None:
@@ -166,7 +166,7 @@ class _Evaluator:
         converted = temporal_of(value) if column.temporal and type(value) is str else None
         return value if converted is None else converted
 
-    def _check_overlap(self, hit_policy: str, numbers: list[int], rows: list[list[Any]]) -> None:
+    def _check_overlap(self, hit_policy: str, numbers: list[int], rows: list[list[object]]) -> None:
         for number, row in zip(numbers[1:], rows[1:], strict=True):
             if hit_policy == "UNIQUE" or (hit_policy == "ANY" and not operators.equal(rows[0], row, self._meter)):
                 allowed = "only one" if hit_policy == "UNIQUE" else "only equal outputs"
@@ -174,11 +174,11 @@ class _Evaluator:
                     f"rules {numbers[0]} and {number} both match, and the hit policy {hit_policy} allows {allowed}"
                 )
 
-    def _rank(self, output: Output, value: Any, scopes: Scopes) -> int:
+    def _rank(self, output: Output, value: object, scopes: Scopes) -> int:
         tests = self._tree(output.priorities, tests=True).parts if output.priorities else ()
         column = ({INPUT: value}, *scopes)
         return next((at for at, test in enumerate(tests) if self._feel.value(test, column) is True), len(tests))
 
 
-def _result(table: Table, row: list[Any]) -> Any:
+def _result(table: Table, row: list[object]) -> object:
     return row[0] if len(row) == 1 else {each.name: value for each, value in zip(table.outputs, row, strict=True)}

@@ -25,7 +25,7 @@ class _NoList(Exception):
     """A loop's source is null, and so is the loop."""
 
 
-def evaluate(text: str, context: Context, meter: Meter) -> Any:
+def evaluate(text: str, context: Context, meter: Meter) -> object:
     """A JSON value. Raises ExpressionError."""
     return meter.json(Interpreter(context, meter).value(parse(text).tree, ()), to_json)
 
@@ -50,7 +50,7 @@ class Interpreter:
     def _values(self, trees: Iterable[Tree], scopes: Scopes) -> list[Any]:
         return [self.value(each, scopes) for each in trees]
 
-    def _path(self, tree: Tree, scopes: Scopes) -> Any:
+    def _path(self, tree: Tree, scopes: Scopes) -> object:
         """A name, or the members of any value."""
         names: list[str] = []
         while tree.kind == "member":
@@ -67,7 +67,7 @@ class Interpreter:
             value = operators.member(value, name, self._meter)
         return value
 
-    def _variable(self, name: str, members: list[str]) -> tuple[Any, list[str]]:
+    def _variable(self, name: str, members: list[str]) -> tuple[object, list[str]]:
         """Converts only the part of a variable that is read; returns it and the members that remain."""
         if name not in self._variables:
             self._meter.spend(_LOOKUP_COST)
@@ -83,24 +83,24 @@ class Interpreter:
             self._paths[path] = from_json(value, self._meter)
         return self._paths[path], members[used:]
 
-    def _context_literal(self, tree: Tree, scopes: Scopes) -> Any:
+    def _context_literal(self, tree: Tree, scopes: Scopes) -> object:
         entries: dict[str, Any] = {}
         for key, part in zip(tree.value, tree.parts, strict=True):
             entries[key] = self.value(part, (entries, *scopes))
         return entries
 
-    def _logic(self, tree: Tree, scopes: Scopes) -> Any:
+    def _logic(self, tree: Tree, scopes: Scopes) -> object:
         decisive = tree.value == "or"
         if (left := self.value(tree.parts[0], scopes)) is decisive:
             return decisive
         both = (left, self.value(tree.parts[1], scopes))
         return operators.any_of(both) if decisive else operators.all_of(both)
 
-    def _binary(self, tree: Tree, scopes: Scopes) -> Any:
+    def _binary(self, tree: Tree, scopes: Scopes) -> object:
         operation = operators.compare if tree.kind == "compare" else operators.arithmetic
         return operation(tree.value, self.value(tree.parts[0], scopes), self.value(tree.parts[1], scopes), self._meter)
 
-    def _in(self, tree: Tree, scopes: Scopes) -> Any:
+    def _in(self, tree: Tree, scopes: Scopes) -> object:
         value, results = self.value(tree.parts[0], scopes), []
         for test in tree.parts[1:]:
             if test.kind == "test":
@@ -109,11 +109,11 @@ class Interpreter:
                 results.append(operators.passes(value, self.value(test, scopes), self._meter))
         return operators.any_of(results)
 
-    def _unary_tests(self, tree: Tree, scopes: Scopes) -> Any:
+    def _unary_tests(self, tree: Tree, scopes: Scopes) -> object:
         passed = operators.any_of(self.value(each, scopes) for each in tree.parts)
         return operators.negated(passed) if tree.value else passed
 
-    def _unary_test(self, tree: Tree, scopes: Scopes) -> Any:
+    def _unary_test(self, tree: Tree, scopes: Scopes) -> object:
         """As in Camunda, a condition that does not mention the input decides by itself, unless that is a boolean."""
         value, test = scopes[0][INPUT], self.value(tree.parts[0], scopes)
         if type(test) is bool and (tree.value or (type(value) is not bool and tree.parts[0].kind != "constant")):
@@ -124,14 +124,14 @@ class Interpreter:
         start, end = self._values(tree.parts, scopes)
         return Range(start, end, *tree.value)
 
-    def _instance(self, tree: Tree, scopes: Scopes) -> Any:
+    def _instance(self, tree: Tree, scopes: Scopes) -> object:
         value = self.value(tree.parts[0], scopes)
         return value is not None if tree.value == "Any" else TYPE_NAMES[type(value)] == tree.value
 
-    def _if(self, tree: Tree, scopes: Scopes) -> Any:
+    def _if(self, tree: Tree, scopes: Scopes) -> object:
         return self.value(tree.parts[1 if self.value(tree.parts[0], scopes) is True else 2], scopes)
 
-    def _filter(self, tree: Tree, scopes: Scopes) -> Any:
+    def _filter(self, tree: Tree, scopes: Scopes) -> object:
         source = self.value(tree.parts[0], scopes)
         if source is None:
             return None
@@ -176,7 +176,7 @@ class Interpreter:
             else:
                 open_loops.append((iter(self._items(tree.parts[level], inner)), inner))
 
-    def _loop(self, tree: Tree, scopes: Scopes) -> Any:
+    def _loop(self, tree: Tree, scopes: Scopes) -> object:
         results: list[Any] = []
         body, partial = tree.parts[-1], tree.kind == "for" and self._mentions_partial(tree.parts[-1])
         try:
@@ -204,7 +204,7 @@ class Interpreter:
 
         return Function(tree.value, call)
 
-    def _call(self, tree: Tree, scopes: Scopes) -> Any:
+    def _call(self, tree: Tree, scopes: Scopes) -> object:
         callee, names = tree.parts[0], tree.value
         arguments = self._values(tree.parts[1:], scopes)
         name = callee.value if callee.kind == "name" else None

@@ -17,55 +17,55 @@ builtin("reverse", "list:list")(lambda _, items: items[::-1])
 builtin("list contains", "list:list, element:any")(lambda meter, items, x: any(equal(e, x, meter) for e in items))
 
 
-def _index(items: list[Any], position: Decimal) -> int:
+def _index(items: list[object], position: Decimal) -> int:
     at = whole(position)
     require(0 < abs(at) <= len(items))
     return at - 1 if at > 0 else len(items) + at
 
 
 @builtin("sublist", "list:list, start position:number, length:number?")
-def _sublist(_meter: Meter, items: list[Any], position: Decimal, length: Decimal | None = None) -> list[Any]:
+def _sublist(_meter: Meter, items: list[object], position: Decimal, length: Decimal | None = None) -> list[object]:
     require(length is None or length >= 0)
     return items[_index(items, position) :][: None if length is None else whole(length)]
 
 
 @builtin("insert before", "list:list, position:number, newItem:any")
-def _insert_before(_meter: Meter, items: list[Any], position: Decimal, item: Any) -> list[Any]:
+def _insert_before(_meter: Meter, items: list[object], position: Decimal, item: object) -> list[object]:
     at = _index(items, position)
     return [*items[:at], item, *items[at:]]
 
 
 @builtin("remove", "list:list, position:number")
-def _remove(_meter: Meter, items: list[Any], position: Decimal) -> list[Any]:
+def _remove(_meter: Meter, items: list[object], position: Decimal) -> list[object]:
     at = _index(items, position)
     return items[:at] + items[at + 1 :]
 
 
 @builtin("list replace", "list:list, position:number, newItem:any")
-def _replace_at(_meter: Meter, items: list[Any], position: Decimal, item: Any) -> list[Any]:
+def _replace_at(_meter: Meter, items: list[object], position: Decimal, item: object) -> list[object]:
     at = _index(items, position)
     return [*items[:at], item, *items[at + 1 :]]
 
 
 @builtin("list replace", "list:list, match:function, newItem:any")
-def _replace_matching(_meter: Meter, items: list[Any], match: Function, item: Any) -> list[Any]:
+def _replace_matching(_meter: Meter, items: list[object], match: Function, item: object) -> list[object]:
     return [item if _ask(match, each, item) else each for each in items]
 
 
-def _ask(function: Function, first: Any, second: Any) -> bool:
+def _ask(function: Function, first: object, second: object) -> bool:
     answer = function.call(first, second)
     require(type(answer) is bool)
     return bool(answer)
 
 
 @builtin("append", "list:any*")
-def _append(meter: Meter, arguments: list[Any]) -> list[Any]:
+def _append(meter: Meter, arguments: list[object]) -> list[object]:
     require(len(arguments) > 1)
     return _concatenate(meter, [arguments[0], arguments[1:]])
 
 
 @builtin("concatenate", "list:any*")
-def _concatenate(meter: Meter, lists: list[Any]) -> list[Any]:
+def _concatenate(meter: Meter, lists: list[object]) -> list[object]:
     result: list[Any] = []
     for each in lists:
         require(each is not None)
@@ -76,11 +76,11 @@ def _concatenate(meter: Meter, lists: list[Any]) -> list[Any]:
 
 
 @builtin("index of", "list:list, match:any")
-def _index_of(meter: Meter, items: list[Any], match: Any) -> list[Decimal]:
+def _index_of(meter: Meter, items: list[object], match: object) -> list[Decimal]:
     return [Decimal(at) for at, each in enumerate(items, 1) if equal(each, match, meter)]
 
 
-def _groups(meter: Meter, items: list[Any]) -> list[list[Any]]:
+def _groups(meter: Meter, items: list[object]) -> list[list[object]]:
     """Groups equal items, in order of first occurrence."""
     groups: list[list[Any]] = []
     candidates: dict[str, list[list[Any]]] = {}
@@ -114,12 +114,12 @@ def _flatten(meter: Meter, items: list[Any]) -> list[Any]:
 
 
 @builtin("sort", "list:list, precedes:function")
-def _sort(_meter: Meter, items: list[Any], precedes: Function) -> list[Any]:
+def _sort(_meter: Meter, items: list[object], precedes: Function) -> list[object]:
     return sorted(items, key=cmp_to_key(lambda first, second: -_ask(precedes, first, second)))
 
 
 @builtin("partition", "list:list, size:number")
-def _partition(meter: Meter, items: list[Any], size: Decimal) -> list[Any]:
+def _partition(meter: Meter, items: list[object], size: Decimal) -> list[object]:
     step = whole(size)
     require(step > 0)
     meter.spend(len(items) // step)
@@ -128,12 +128,12 @@ def _partition(meter: Meter, items: list[Any], size: Decimal) -> list[Any]:
 
 @builtin("get value", "m:context, key:string")
 @builtin("get value", "context:context, key:string")
-def _get_value(_meter: Meter, context: dict[str, Any], key: str) -> Any:
+def _get_value(_meter: Meter, context: dict[str, object], key: str) -> object:
     return context.get(key)
 
 
 @builtin("get value", "context:context, keys:list")
-def _get_nested(meter: Meter, value: Any, keys: list[Any]) -> Any:
+def _get_nested(meter: Meter, value: Any, keys: list[Any]) -> object:
     require(keys)
     for key in keys:
         require(type(value) is dict and type(key) is str)
@@ -144,13 +144,13 @@ def _get_nested(meter: Meter, value: Any, keys: list[Any]) -> Any:
 
 @builtin("get entries", "m:context")
 @builtin("get entries", "context:context")
-def _get_entries(meter: Meter, context: dict[str, Any]) -> list[Any]:
+def _get_entries(meter: Meter, context: dict[str, object]) -> list[object]:
     meter.spend(len(context))
     return [{"key": key, "value": value} for key, value in context.items()]
 
 
 @builtin("context", "entries:list")
-def _context(meter: Meter, entries: list[Any]) -> dict[str, Any]:
+def _context(meter: Meter, entries: list[Any]) -> dict[str, object]:
     result = {}
     for each in entries:
         require(type(each) is dict and type(each.get("key")) is str and "value" in each)
@@ -161,7 +161,7 @@ def _context(meter: Meter, entries: list[Any]) -> dict[str, Any]:
 
 
 @builtin("context put", "context:context, keys:list, value:any")
-def _put(meter: Meter, context: Any, keys: list[Any], value: Any, depth: int = 0) -> dict[str, Any]:
+def _put(meter: Meter, context: Any, keys: list[Any], value: Any, depth: int = 0) -> dict[str, object]:
     require(keys and type(keys[0]) is str and type(context) is dict)
     meter.spend((len(context) + len(keys)) // 4 + len(keys[0]) // 64)
     if len(keys) > 1:

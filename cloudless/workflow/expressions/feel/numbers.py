@@ -77,7 +77,7 @@ def _numbers(meter: Meter, items: list[Any]) -> list[Decimal]:
 
 
 @builtin("sum", "list:list...")
-def _sum(meter: Meter, items: list[Any]) -> Decimal:
+def _sum(meter: Meter, items: list[object]) -> Decimal:
     return reduce(DECIMAL.add, _numbers(meter, items))
 
 
@@ -90,7 +90,7 @@ builtin("product", "list:list...")(lambda meter, items: reduce(DECIMAL.multiply,
 
 
 @builtin("median", "list:list...")
-def _median(meter: Meter, items: list[Any]) -> Decimal:
+def _median(meter: Meter, items: list[object]) -> Decimal:
     ordered = sorted(_numbers(meter, items))
     return _mean(meter, ordered[(len(items) - 1) // 2 : len(items) // 2 + 1])
 
@@ -111,7 +111,7 @@ def _mode(meter: Meter, items: list[Any]) -> list[Decimal]:
     return sorted(Decimal(text) for text, count in counts.items() if count == most)
 
 
-def _extreme(wanted: int, meter: Meter, items: list[Any]) -> Any:
+def _extreme(wanted: int, meter: Meter, items: list[object]) -> object:
     require(items)
     best = items[0]
     for each in items:
@@ -131,7 +131,7 @@ builtin("get or else", "value:any, default:any")(lambda _, value, default: defau
 
 
 @builtin("assert", "value:any, condition:any, cause:any?")
-def _assert(_meter: Meter, value: Any, condition: Any, _cause: Any = None) -> Any:
+def _assert(_meter: Meter, value: object, condition: object, _cause: object = None) -> object:
     """The cause is not shown: it may be computed from a variable."""
     if condition is not True:
         raise ExpressionError("the condition of assert does not hold")

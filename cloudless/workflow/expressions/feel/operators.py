@@ -22,7 +22,7 @@ _OF_NUMBERS: Final[dict[str, Callable[[Decimal, Decimal], Decimal]]] = {
 }  # fmt: skip
 
 
-def any_of(values: Iterable[Any]) -> bool | None:
+def any_of(values: Iterable[object]) -> bool | None:
     """In three-valued logic, where all that is not a boolean is unknown."""
     result: bool | None = False
     for value in values:
@@ -33,11 +33,11 @@ def any_of(values: Iterable[Any]) -> bool | None:
     return result
 
 
-def negated(value: Any) -> bool | None:
+def negated(value: object) -> bool | None:
     return not value if type(value) is bool else None
 
 
-def all_of(values: Iterable[Any]) -> bool | None:
+def all_of(values: Iterable[object]) -> bool | None:
     return negated(any_of(map(negated, values)))
 
 
@@ -86,7 +86,7 @@ def equal(left: Any, right: Any, meter: Meter, depth: int = 0) -> bool | None:
     return len(left) == len(right) and all(equal(a, b, meter, depth) for a, b in zip(left, right, strict=True))
 
 
-def compare(sign: str, left: Any, right: Any, meter: Meter) -> bool | None:
+def compare(sign: str, left: object, right: object, meter: Meter) -> bool | None:
     if sign in ORDERS:
         found = order(left, right, meter)
         return None if found is None else found in ORDERS[sign]
@@ -94,7 +94,7 @@ def compare(sign: str, left: Any, right: Any, meter: Meter) -> bool | None:
     return same if sign == "=" else negated(same)
 
 
-def passes(value: Any, test: Any, meter: Meter) -> bool | None:
+def passes(value: object, test: object, meter: Meter) -> bool | None:
     """`value in test`."""
     if type(test) is Range and type(value) is not Range:
         above = compare(">=" if test.start_included else ">", value, test.start, meter)
@@ -105,7 +105,7 @@ def passes(value: Any, test: Any, meter: Meter) -> bool | None:
     return equal(value, test, meter)
 
 
-def arithmetic(sign: str, left: Any, right: Any, meter: Meter) -> Any:
+def arithmetic(sign: str, left: object, right: object, meter: Meter) -> object:
     try:
         if type(left) is Decimal and type(right) is Decimal:
             meter.spend(POWER_COST if sign == "**" else 1)
@@ -126,11 +126,11 @@ def _length(duration: Any) -> int:
     return int(duration.count if type(duration) is Months else duration // MICROSECOND)
 
 
-def _duration(kind: type, length: int) -> Any:
+def _duration(kind: type, length: int) -> object:
     return Months(length) if kind is Months else length * MICROSECOND
 
 
-def _sum(left: Any, right: Any) -> Any:
+def _sum(left: Any, right: Any) -> object:
     if type(right) not in _DURATIONS:
         left, right = right, left
     kind = type(left)
@@ -147,14 +147,14 @@ def _sum(left: Any, right: Any) -> Any:
     return left + right if kind in (date, datetime) else None
 
 
-def _difference(left: Any, right: Any) -> Any:
+def _difference(left: object, right: object) -> object:
     if type(right) in _DURATIONS:
         return _sum(left, _duration(type(right), -_length(right)))
     left, right = (datetime.combine(each, time(), UTC) if type(each) is date else each for each in (left, right))
     return _between(left, right) if type(left) is type(right) and type(left) in (time, datetime) else None
 
 
-def _scaled(sign: str, left: Any, right: Any) -> Any:
+def _scaled(sign: str, left: object, right: object) -> object:
     if sign == "*" and type(left) is Decimal:
         left, right = right, left
     if type(left) not in _DURATIONS:
@@ -164,7 +164,7 @@ def _scaled(sign: str, left: Any, right: Any) -> Any:
     return DECIMAL.divide(_length(left), _length(right)) if sign == "/" and type(left) is type(right) else None
 
 
-def negative(value: Any) -> Any:
+def negative(value: object) -> object:
     if type(value) is Decimal:
         return DECIMAL.minus(value)
     try:
@@ -173,7 +173,7 @@ def negative(value: Any) -> Any:
         return None
 
 
-def member(value: Any, name: str, meter: Meter, depth: int = 0) -> Any:
+def member(value: Any, name: str, meter: Meter, depth: int = 0) -> object:
     """`value.name`; of a list, that of each item."""
     kind = type(value)
     if kind is dict:
@@ -188,7 +188,7 @@ def member(value: Any, name: str, meter: Meter, depth: int = 0) -> Any:
     return Decimal(found) if type(found) is int else found
 
 
-def _parts(value: Any) -> dict[str, Any]:
+def _parts(value: object) -> dict[str, object]:
     parts: dict[str, Any] = {}
     if type(value) in _DURATIONS:
         sign, length = (-1 if _length(value) < 0 else 1), abs(_length(value))

@@ -81,7 +81,7 @@ def _found(meter: Meter, regex: Any, text: str) -> Iterator[Any]:
 
 
 @builtin("matches", "input:string, pattern:string, flags:any?")
-def _matches(meter: Meter, text: str, pattern: str, flags: Any = None) -> bool:
+def _matches(meter: Meter, text: str, pattern: str, flags: object = None) -> bool:
     return next(_found(meter, _regex(meter, pattern, flags), text), None) is not None
 
 
@@ -121,14 +121,14 @@ def _replace(meter: Meter, text: str, pattern: str, replacement: str, flags: Any
 
 
 @builtin("to json", "value:any")
-def _to_json(meter: Meter, value: Any) -> str:
+def _to_json(meter: Meter, value: object) -> str:
     text = json.dumps(meter.json(value, to_json), ensure_ascii=False, separators=(",", ":"))
     meter.text(len(text))
     return text
 
 
 @builtin("from json", "value:string")
-def _from_json(meter: Meter, text: str) -> Any:
+def _from_json(meter: Meter, text: str) -> object:
     meter.spend(len(text) // 8)
     try:
         value = json.loads(text)

@@ -73,5 +73,5 @@ builtin("cycle", "interval:duration")(lambda meter, period: f"R/{text_of(period,
 
 
 @builtin("cycle", "repetitions:number, interval:duration")
-def _cycle(meter: Meter, count: Decimal, period: Any) -> str:
+def _cycle(meter: Meter, count: Decimal, period: object) -> str:
     return f"R{whole(count)}/{text_of(period, meter)}"

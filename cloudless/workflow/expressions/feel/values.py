@@ -51,7 +51,7 @@ TYPE_NAMES: Final[dict[type, str]] = {
 }  # fmt: skip
 
 
-def from_json(value: Any, meter: Meter) -> Any:
+def from_json(value: Any, meter: Meter) -> object:
     kind = type(value)
     if kind is list:
         meter.spend(1 + len(value))
@@ -78,7 +78,7 @@ def whole(number: Decimal) -> int:
     return int(number)
 
 
-def text_of(value: Any, meter: Meter, depth: int = 0) -> str:
+def text_of(value: object, meter: Meter, depth: int = 0) -> str:
     """What `string` gives."""
     match value:
         case None | bool():
@@ -133,7 +133,7 @@ def duration_of(text: str) -> Months | timedelta | None:
         return None
 
 
-def temporal_of(text: str) -> Any:
+def temporal_of(text: str) -> object:
     """The value of `@"..."`."""
     readers = (iso8601.day, iso8601.instant, iso8601.time_of_day, duration_of)
     return next((value for read in readers if (value := read(text)) is not None), None)

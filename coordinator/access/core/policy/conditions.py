@@ -80,7 +80,7 @@ def check_of(rule: PolicyRule, *, accepts: bool) -> Check:
         raise NotEvaluable(str(error)) from None
 
 
-def _compile(name: str, condition: Any, accepts: bool) -> Check:
+def _compile(name: str, condition: object, accepts: bool) -> Check:
     if name in _BY_EFFECT:
         return _BY_EFFECT[name](condition, accepts=accepts)
     return _BY_NAME[name](condition)

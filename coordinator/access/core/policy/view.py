@@ -21,7 +21,7 @@ from cloudless.core.fields import KEY
 _ENTRY_UNITS: Final = 5  # an expression may try a regular expression on each entry
 
 
-def view_of(value: Any) -> dict[str, Any]:
+def view_of(value: object) -> dict[str, Any]:
     written: dict[str, Any] = {}
     cls: Any = type(value)
     for name, key, is_optional in _rows(cls):
@@ -42,7 +42,7 @@ def key_of(field: dataclasses.Field[Any]) -> str:
     return head + "".join(part.capitalize() for part in rest)
 
 
-def _plain(item: Any) -> Any:
+def _plain(item: object) -> object:
     if isinstance(item, StrEnum):
         return item.value
     if isinstance(item, str | int | bool):
@@ -63,7 +63,7 @@ def _rows(cls: Any) -> tuple[tuple[str, str, bool], ...]:
     return tuple((field.name, key_of(field), not _is_enum(hints[field.name])) for field in dataclasses.fields(cls))
 
 
-def _is_enum(hint: Any) -> bool:
+def _is_enum(hint: object) -> bool:
     if typing.get_origin(hint) not in (Union, types.UnionType):
         return False
     return any(isinstance(arg, type) and issubclass(arg, StrEnum) for arg in typing.get_args(hint))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State, WorkloadKey, touched_since
@@ -111,7 +111,7 @@ def _use_of_workloads(state: State, namespace: str) -> Use:
     return total
 
 
-def record_use(kind: str, record: Any) -> Use:
+def record_use(kind: str, record: object) -> Use:
     """The use of one record of a registered kind; empty for None."""
     if record is None or kind not in model.COUNTED:
         return Counter()

@@ -110,11 +110,11 @@ class _Network(client.ClientNetwork):
     retry_after = ""  # the header of the last response
     status = 0
 
-    def remember(self, response: requests.Response, **_: Any) -> None:
+    def remember(self, response: requests.Response, **_: object) -> None:
         self.retry_after = response.headers.get("Retry-After", "")
         self.status = response.status_code
 
-    def post(self, *args: Any, **kwargs: Any) -> requests.Response:
+    def post(self, *args: object, **kwargs: object) -> requests.Response:
         """The library retries a rejected nonce only once, and a busy CA may reject several."""
         for _ in range(_NONCE_ATTEMPTS - 1):
             try:
@@ -251,7 +251,7 @@ class AcmeClient:
             acme.update_registration(account, messages.Registration(contact=contact))
         return account
 
-    def _binding(self, acme: client.ClientV2) -> dict[str, Any] | None:
+    def _binding(self, acme: client.ClientV2) -> dict[str, object] | None:
         config = self._config
         if not config.eab_key_id:
             return None

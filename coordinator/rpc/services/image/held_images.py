@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import workflow_pb2
@@ -28,7 +28,7 @@ _REFERENCES_MAX: Final = 5000
 
 
 class HeldImages(BaseHandlers):
-    async def ListHeldImages(self, request: pb.ListHeldImagesRequest, context: Any) -> pb.ListHeldImagesResponse:
+    async def ListHeldImages(self, request: pb.ListHeldImagesRequest, context: object) -> pb.ListHeldImagesResponse:
         """A node learns only of the repositories that it names."""
         if len(request.references) > _REFERENCES_MAX:
             raise InvalidArgument(f"name at most {_REFERENCES_MAX} images", reason="TooManyImages")

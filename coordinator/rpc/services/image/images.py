@@ -44,7 +44,7 @@ log = structlog.get_logger(__name__)
 
 
 class Images(BaseHandlers):
-    async def ImportImage(self, stream: ImportStream, context: Any) -> None:
+    async def ImportImage(self, stream: ImportStream, context: object) -> None:
         start = await start_message(stream, "ImportImage")
         node = listing.exact(NODES, self._backend.state, required(start.node_id, "node_id"))
         backend = self._backend
@@ -62,13 +62,13 @@ class Images(BaseHandlers):
             backend, stream, node.id, start.reference, pb.ImportImageResponse, more=conclude, see=summary.feed
         )
 
-    async def ListImages(self, request: pb.ListImagesRequest, context: Any) -> pb.ListImagesResponse:
+    async def ListImages(self, request: pb.ListImagesRequest, context: object) -> pb.ListImagesResponse:
         node = listing.by_prefix(NODES, self._backend.state, required(request.node_id, "node_id"))
         images = await _listed(self._backend, node.id)
         images.sort(key=lambda image: (image.reference, image.digest))
         return pb.ListImagesResponse(images=images)
 
-    async def PullImage(self, request: pb.PullImageRequest, context: Any) -> AsyncIterator[pb.PullImageResponse]:
+    async def PullImage(self, request: pb.PullImageRequest, context: object) -> AsyncIterator[pb.PullImageResponse]:
         node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))
         opening = session_pb2.OpenChannel(
             pull_image=session_pb2.PullImageOpen(reference=required(request.image, "image"))
@@ -88,7 +88,7 @@ class Images(BaseHandlers):
                     )
                     yield pb.PullImageResponse(image=frame.image)
 
-    async def PruneImages(self, request: pb.PruneImagesRequest, context: Any) -> pb.PruneImagesResponse:
+    async def PruneImages(self, request: pb.PruneImagesRequest, context: object) -> pb.PruneImagesResponse:
         if request.unused_for_ms < 0:
             raise InvalidArgument("unused_for_ms must not be negative", reason="BadPruneRequest")
         node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))

@@ -11,7 +11,7 @@ import hashlib
 import json
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.archive import tarstream
@@ -97,7 +97,9 @@ def imported_as(state: State, reference: str, arch: str) -> pb.GetImportedImageR
 
 
 class ImportedImages(BaseHandlers):
-    async def GetImportedImage(self, request: pb.GetImportedImageRequest, context: Any) -> pb.GetImportedImageResponse:
+    async def GetImportedImage(
+        self, request: pb.GetImportedImageRequest, context: object
+    ) -> pb.GetImportedImageResponse:
         state, node_id, reference = self._backend.state, current().caller.name, request.reference
         if not is_image_reference(reference):
             raise InvalidArgument(f"{reference[:80]!r} is not an image reference", reason="BadReference")

@@ -48,7 +48,7 @@ log = structlog.get_logger(__name__)
 class LogsAndExec(Replicas):
     _admissions: Admissions
 
-    async def Logs(self, request: pb.LogsRequest, context: Any) -> AsyncIterator[pb.LogsResponse]:
+    async def Logs(self, request: pb.LogsRequest, context: object) -> AsyncIterator[pb.LogsResponse]:
         if request.tail_lines < ALL_LINES or request.since_ms < 0:
             raise InvalidArgument("tail_lines must be -1 or more, and since_ms 0 or more", reason="BadLogsRequest")
         node_id, opening = self._log_source(request)
@@ -85,7 +85,7 @@ class LogsAndExec(Replicas):
         )
         return node_id, session_pb2.OpenChannel(logs=logs)
 
-    async def Exec(self, stream: ExecStream, context: Any) -> None:
+    async def Exec(self, stream: ExecStream, context: object) -> None:
         start = await start_message(stream, "Exec")
         options = start.options if start.HasField("options") else None
         if options is None and not 0 < sum(len(word) for word in start.command) <= COMMAND_BYTES_MAX:

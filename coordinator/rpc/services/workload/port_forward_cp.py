@@ -7,7 +7,7 @@ end to end and the coordinator does not accumulate data.
 from __future__ import annotations
 
 import json
-from typing import Any, Final
+from typing import Final
 
 import structlog
 
@@ -45,7 +45,7 @@ log = structlog.get_logger(__name__)
 
 
 class ReplicaAccess(LogsAndExec):
-    async def PortForward(self, stream: PortStream, context: Any) -> None:
+    async def PortForward(self, stream: PortStream, context: object) -> None:
         start = await start_message(stream, "PortForward")
         if not 0 < start.port <= PORT_MAX:
             raise InvalidArgument(f"the port must be 1 to {PORT_MAX}, not {start.port}", reason="BadPort")
@@ -55,7 +55,7 @@ class ReplicaAccess(LogsAndExec):
         channel = await self._backend.hub.open_channel(replica.node_id, opening)
         await relay_port(stream, channel, "PortForward", pb.PortForwardResponse)
 
-    async def Copy(self, stream: CopyStream, context: Any) -> None:
+    async def Copy(self, stream: CopyStream, context: object) -> None:
         start = await start_message(stream, "Copy")
         if not start.path or len(start.path.encode()) > PATH_BYTES_MAX or "\0" in start.path:
             raise InvalidArgument(f"a path of 1 to {PATH_BYTES_MAX} bytes is required", reason="FieldRequired")
@@ -129,7 +129,7 @@ class ReplicaAccess(LogsAndExec):
             )
         return volume
 
-    async def GetUsage(self, request: pb.GetUsageRequest, context: Any) -> pb.GetUsageResponse:
+    async def GetUsage(self, request: pb.GetUsageRequest, context: object) -> pb.GetUsageResponse:
         wanted = frozenset(request.replica_ids)
         query = listing.query(
             current(),

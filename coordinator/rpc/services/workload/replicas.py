@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
-from typing import Any
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
@@ -19,15 +18,15 @@ from cloudless.core.model import Replica
 
 
 class Replicas(BaseHandlers):
-    async def GetReplica(self, request: pb.GetReplicaRequest, context: Any) -> pb.GetReplicaResponse:
+    async def GetReplica(self, request: pb.GetReplicaRequest, context: object) -> pb.GetReplicaResponse:
         return pb.GetReplicaResponse(replica=_to_proto(self._replica(request.namespace, request.id)))
 
-    async def DeleteReplica(self, request: pb.DeleteReplicaRequest, context: Any) -> pb.DeleteReplicaResponse:
+    async def DeleteReplica(self, request: pb.DeleteReplicaRequest, context: object) -> pb.DeleteReplicaResponse:
         replica = self._exact_replica(request.namespace, request.id)
         await self._backend.write(deletion_plan(self._backend.state, replica))
         return pb.DeleteReplicaResponse()
 
-    async def ListReplicas(self, request: pb.ListReplicasRequest, context: Any) -> pb.ListReplicasResponse:
+    async def ListReplicas(self, request: pb.ListReplicasRequest, context: object) -> pb.ListReplicasResponse:
         snapshot = self._backend.store.snapshot
         page = listing.page(
             REPLICAS, snapshot, _query(request), request.options, _without_scores if request.omit_scores else _to_proto
@@ -37,7 +36,7 @@ class Replicas(BaseHandlers):
         )
 
     async def WatchReplicas(
-        self, request: pb.WatchReplicasRequest, context: Any
+        self, request: pb.WatchReplicasRequest, context: object
     ) -> AsyncIterator[pb.WatchReplicasResponse]:
         events = watching.watch(self._backend.store, REPLICAS, _query(request), from_revision=request.from_revision)
         render = _without_scores if request.omit_scores else _to_proto

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
@@ -28,7 +27,7 @@ class _RolloutRequest:
 class Rollouts(BaseHandlers):
     _admissions: Admissions
 
-    async def ControlRollout(self, request: pb.ControlRolloutRequest, context: Any) -> pb.ControlRolloutResponse:
+    async def ControlRollout(self, request: pb.ControlRolloutRequest, context: object) -> pb.ControlRolloutResponse:
         namespace, name = self._named(request)
         action = from_proto(request, _RolloutRequest).action
         if action is None:
@@ -43,7 +42,7 @@ class Rollouts(BaseHandlers):
         result = await self._admissions.write(command, namespace, erase_data=request.erase_data)
         return to_proto(changed(self._backend.state, (namespace, name), result), pb.ControlRolloutResponse)
 
-    async def ListRevisions(self, request: pb.ListRevisionsRequest, context: Any) -> pb.ListRevisionsResponse:
+    async def ListRevisions(self, request: pb.ListRevisionsRequest, context: object) -> pb.ListRevisionsResponse:
         record = find_workload(self._backend.state, request)
         record = with_failure(record, failure_of(self._backend.state, record))
         revisions = [to_proto(revision, types_pb2.WorkloadRevision) for revision in record.history]
@@ -52,7 +51,7 @@ class Rollouts(BaseHandlers):
                 compose_values.hide_spec(revision.spec)
         return pb.ListRevisionsResponse(revisions=revisions)
 
-    async def StartRun(self, request: pb.StartRunRequest, context: Any) -> pb.StartRunResponse:
+    async def StartRun(self, request: pb.StartRunRequest, context: object) -> pb.StartRunResponse:
         namespace, name = self._named(request)
         result = await self._backend.write(StartRun(namespace, name))
         # If the workload has been deleted since, only the run's number is known.

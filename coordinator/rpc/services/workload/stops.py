@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
@@ -25,7 +25,7 @@ GRACE_MS_MAX: Final = 3_600_000
 class Stops(BaseHandlers):
     _admissions: Admissions
 
-    async def StopWorkloads(self, request: pb.StopWorkloadsRequest, context: Any) -> pb.StopWorkloadsResponse:
+    async def StopWorkloads(self, request: pb.StopWorkloadsRequest, context: object) -> pb.StopWorkloadsResponse:
         command = commands.StopWorkloads(*_checked(request), request.grace_ms, tuple(request.containers))
         state = self._backend.state
         for name in container_stops.by_workload(command.containers):
@@ -36,7 +36,7 @@ class Stops(BaseHandlers):
                     raise FailedPrecondition(what, reason="FeatureMissing", remedy=remedy)
         return pb.StopWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
 
-    async def StartWorkloads(self, request: pb.StartWorkloadsRequest, context: Any) -> pb.StartWorkloadsResponse:
+    async def StartWorkloads(self, request: pb.StartWorkloadsRequest, context: object) -> pb.StartWorkloadsResponse:
         command = commands.StartWorkloads(
             *_checked(request), request.rerun, request.restart, request.grace_ms, tuple(request.containers)
         )

@@ -80,7 +80,7 @@ class ChangeResponse:
 class Workloads(BaseHandlers):
     _admissions: Admissions
 
-    async def CreateWorkload(self, request: pb.CreateWorkloadRequest, context: Any) -> pb.CreateWorkloadResponse:
+    async def CreateWorkload(self, request: pb.CreateWorkloadRequest, context: object) -> pb.CreateWorkloadResponse:
         metadata, spec = await read(request, _created, self._backend.state)
         try:
             put = PutWorkload(metadata, spec, expected_revision=0)
@@ -97,7 +97,7 @@ class Workloads(BaseHandlers):
         return to_proto(changed(self._backend.state, key, result), pb.CreateWorkloadResponse)
 
     async def UpdateWorkload(
-        self, request: pb.UpdateWorkloadRequest | Update, context: Any
+        self, request: pb.UpdateWorkloadRequest | Update, context: object
     ) -> pb.UpdateWorkloadResponse | ChangeResponse:
         """Takes an `Update` and returns a `ChangeResponse`, or takes and returns protobuf messages."""
         state = self._backend.state
@@ -130,7 +130,7 @@ class Workloads(BaseHandlers):
             raise _not_found(*key)
         return None
 
-    async def ApplyWorkloads(self, request: pb.ApplyWorkloadsRequest, context: Any) -> pb.ApplyWorkloadsResponse:
+    async def ApplyWorkloads(self, request: pb.ApplyWorkloadsRequest, context: object) -> pb.ApplyWorkloadsResponse:
         puts = [_merged(self._backend, put) for put in await read(request, puts_of, self._backend.state)]
         if request.dry_run:
             outcomes = await _dry_run(self._backend, self._admissions, puts, erase_data=request.erase_data)
@@ -150,12 +150,12 @@ class Workloads(BaseHandlers):
                     outcomes[number] = outcome
         return pb.ApplyWorkloadsResponse(outcomes=outcomes)
 
-    async def DeleteWorkload(self, request: pb.DeleteWorkloadRequest, context: Any) -> pb.DeleteWorkloadResponse:
+    async def DeleteWorkload(self, request: pb.DeleteWorkloadRequest, context: object) -> pb.DeleteWorkloadResponse:
         namespace, name = listing.checked_key("workload", request)
         await self._backend.write(DeleteWorkload(namespace=namespace, name=name))
         return pb.DeleteWorkloadResponse()
 
-    async def ScaleWorkload(self, request: pb.ScaleWorkloadRequest, context: Any) -> pb.ScaleWorkloadResponse:
+    async def ScaleWorkload(self, request: pb.ScaleWorkloadRequest, context: object) -> pb.ScaleWorkloadResponse:
         namespace, name = listing.checked_key("workload", request)
         refuse_violations(validation.validate_replicas(request.replicas, "replicas"))
         record = self._backend.state.workloads.get((namespace, name))
@@ -165,7 +165,7 @@ class Workloads(BaseHandlers):
         result = await self._admissions.write(scale, namespace, erase_data=request.erase_data)
         return to_proto(changed(self._backend.state, (namespace, name), result), pb.ScaleWorkloadResponse)
 
-    async def RestartWorkload(self, request: pb.RestartWorkloadRequest, context: Any) -> pb.RestartWorkloadResponse:
+    async def RestartWorkload(self, request: pb.RestartWorkloadRequest, context: object) -> pb.RestartWorkloadResponse:
         namespace, name = listing.checked_key("workload", request)
         record = self._backend.state.workloads.get((namespace, name))
         refuse_violations(_owned_by_workflow(record))
@@ -173,7 +173,7 @@ class Workloads(BaseHandlers):
         result = await self._admissions.write(restart, namespace, erase_data=request.erase_data)
         return to_proto(changed(self._backend.state, (namespace, name), result), pb.RestartWorkloadResponse)
 
-    async def GetWorkload(self, request: pb.GetWorkloadRequest, context: Any) -> pb.GetWorkloadResponse:
+    async def GetWorkload(self, request: pb.GetWorkloadRequest, context: object) -> pb.GetWorkloadResponse:
         state, answer = self._backend.state, pb.GetWorkloadResponse()
         record = find_workload(state, request)
         fill(workload_view(state, record), answer.workload)
@@ -181,7 +181,7 @@ class Workloads(BaseHandlers):
             compose_values.hide_workload(answer.workload)
         return answer
 
-    async def ListWorkloads(self, request: pb.ListWorkloadsRequest, context: Any) -> pb.ListWorkloadsResponse:
+    async def ListWorkloads(self, request: pb.ListWorkloadsRequest, context: object) -> pb.ListWorkloadsResponse:
         snapshot, query = self._backend.store.snapshot, listing.query(current(), request.options)
         page = listing.page(
             WORKLOADS, snapshot, query, request.options, lambda record: _to_proto(snapshot.state, record)
@@ -191,7 +191,7 @@ class Workloads(BaseHandlers):
         )
 
     async def WatchWorkloads(
-        self, request: pb.WatchWorkloadsRequest, context: Any
+        self, request: pb.WatchWorkloadsRequest, context: object
     ) -> AsyncIterator[pb.WatchWorkloadsResponse]:
         name = request.name
         query = listing.query(current(), request.options, where=lambda r: not name or r.metadata.name == name)
@@ -254,7 +254,7 @@ def _to_proto(state: State, record: WorkloadRecord) -> types_pb2.Workload:
     return message
 
 
-async def _start_tasks(calls: Iterable[Coroutine[Any, Any, Any]]) -> list[asyncio.Task[Any]]:
+async def _start_tasks(calls: Iterable[Coroutine[object, object, object]]) -> list[asyncio.Task[object]]:
     """Starts a few tasks per loop iteration, because each one runs for a while before its first await."""
     tasks = []
     for call in calls:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
@@ -139,7 +139,7 @@ def _cancellation(volume: PersistentVolume) -> AdvanceVolumeTransfer:
 
 
 class Transfers(BaseHandlers):
-    async def TransferVolume(self, request: pb.TransferVolumeRequest, context: Any) -> pb.TransferVolumeResponse:
+    async def TransferVolume(self, request: pb.TransferVolumeRequest, context: object) -> pb.TransferVolumeResponse:
         backend, asked = self._backend, from_proto(request, TransferVolumeRequest)
         await backend.store.read_barrier()
         state, warnings = backend.state, []
@@ -156,7 +156,7 @@ class Transfers(BaseHandlers):
         return pb.TransferVolumeResponse(volumes=volumes, warnings=warnings)
 
     async def CancelVolumeTransfer(
-        self, request: pb.CancelVolumeTransferRequest, context: Any
+        self, request: pb.CancelVolumeTransferRequest, context: object
     ) -> pb.CancelVolumeTransferResponse:
         backend = self._backend
         await backend.store.read_barrier()

@@ -12,7 +12,7 @@ A direct transfer fills it in `rounds`, and takes a standby as the new copy if t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -472,11 +472,11 @@ def _store(t: Transition, volume: PersistentVolume, transfer: VolumeTransfer) ->
     t.put(TABLE, replace(volume, status=replace(volume.status, transfer=transfer)))
 
 
-def _change(t: Transition, members: Members, **fields: Any) -> None:
+def _change(t: Transition, members: Members, **fields: object) -> None:
     for volume in members:
         if (transfer := replace(transfer_of(volume), **fields)) != volume.status.transfer:
             _store(t, volume, transfer)
 
 
-def _enter(t: Transition, members: Members, phase: TransferPhase, **fields: Any) -> None:
+def _enter(t: Transition, members: Members, phase: TransferPhase, **fields: object) -> None:
     _change(t, members, **{"phase": phase, "phase_since_ms": t.now_ms, "message": "", **fields})

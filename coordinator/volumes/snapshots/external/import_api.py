@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from cloudless.api.v1 import snapshot_import_pb2 as pb
 from cloudless.api.v1 import volumesnapshot_pb2
@@ -28,7 +28,7 @@ from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 class Imports(BaseHandlers):
     async def ImportVolumeSnapshot(
-        self, request: pb.ImportVolumeSnapshotRequest, context: Any
+        self, request: pb.ImportVolumeSnapshotRequest, context: object
     ) -> pb.ImportVolumeSnapshotResponse:
         metadata = defaults.metadata_of(from_proto(request.metadata, Metadata))
         command = ImportVolumeSnapshot(metadata, from_proto(request.snapshot, ExternalSnapshot))

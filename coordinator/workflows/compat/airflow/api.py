@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import airflow_pb2 as pb
@@ -44,7 +44,7 @@ class Airflow:
     def __init__(self, backend: Backend) -> None:
         self._backend, self._engine = backend, engine_of(backend)
 
-    async def ListDags(self, request: pb.ListDagsRequest, context: Any) -> pb.ListDagsResponse:
+    async def ListDags(self, request: pb.ListDagsRequest, context: object) -> pb.ListDagsResponse:
         namespace, state = namespace_or_default(request.namespace), self._backend.state
         names = (
             [workflow_name(request.name)]
@@ -91,7 +91,7 @@ class Airflow:
             lacks_timetable=dag_schedules.lacks_timetable(version),
         )
 
-    async def SearchDagRuns(self, request: pb.SearchDagRunsRequest, context: Any) -> pb.SearchDagRunsResponse:
+    async def SearchDagRuns(self, request: pb.SearchDagRunsRequest, context: object) -> pb.SearchDagRunsResponse:
         namespace, size_bytes = namespace_or_default(request.namespace), 0
         search.check(request)
         state, schedule = self._backend.state, None
@@ -128,7 +128,7 @@ class Airflow:
         return response
 
     async def ListTaskInstances(
-        self, request: pb.ListTaskInstancesRequest, context: Any
+        self, request: pb.ListTaskInstancesRequest, context: object
     ) -> pb.ListTaskInstancesResponse:
         namespace = namespace_or_default(request.namespace)
         folded = Instances(graph_of((await reading.load(self._engine, namespace, request.run))[0]))

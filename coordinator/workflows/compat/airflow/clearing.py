@@ -95,7 +95,7 @@ async def _plan(
     return Cleared(found, cleared, [each for each in steps if each in selection.task_ids])
 
 
-async def _version_to_run(exchange: Exchange, given: Mapping[str, Any]) -> Graph | None:
+async def _version_to_run(exchange: Exchange, given: Mapping[str, object]) -> Graph | None:
     """The current version, or None for the run's own. In Airflow, a cleared task runs the DAG folder's current code."""
     graph, _ = await dags.graph_of(exchange)
     return graph if given.get(_LATEST, identity.stated(graph.root, "file")) else None

@@ -119,7 +119,7 @@ _TESTS: Final[Mapping[str, Callable[[Any, Any], bool]]] = {
 }
 
 
-def _holds(condition: Condition, value: Any) -> bool:
+def _holds(condition: Condition, value: object) -> bool:
     if condition.operator == "eq":
         return any(each in condition.values for each in (value if isinstance(value, list) else [value]))
     return value is not None and any(_TESTS[condition.operator](value, each) for each in condition.values)
@@ -213,7 +213,7 @@ async def body(
 
 
 def fields_of(
-    given: Mapping[str, Any], types: Mapping[str, type], *, required: Collection[str], fixed: Mapping[str, Any]
+    given: Mapping[str, object], types: Mapping[str, type], *, required: Collection[str], fixed: Mapping[str, object]
 ) -> dict[str, Any]:
     for name in required:
         if name not in given:

@@ -90,7 +90,7 @@ def _bad(cause: str) -> InvalidArgument:
     return InvalidArgument(cause, reason="BadSearch")
 
 
-def _term(field: str, operator: str, value: Any, schedule: Schedule | None) -> tuple[str, list[Any]]:
+def _term(field: str, operator: str, value: object, schedule: Schedule | None) -> tuple[str, list[Any]]:
     """For a run without a stored logical date, the DAG's timetable turns a condition on that into one on due times."""
     plain = _OPERATORS[operator].format(FIELDS[field])
     if schedule is None or not schedule.timetable or field not in _BY_TIMETABLE or not isinstance(value, int):

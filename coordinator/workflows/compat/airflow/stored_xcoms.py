@@ -58,7 +58,7 @@ async def _archive(exchange: Exchange, path: str, bytes_max: int) -> bytes:
     return bytes(received)
 
 
-def _body(entry: dict[str, Any], archive: bytes, as_text: bool) -> bytes:
+def _body(entry: dict[str, object], archive: bytes, as_text: bool) -> bytes:
     """A task can write anything to the file."""
     try:
         with tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as members:

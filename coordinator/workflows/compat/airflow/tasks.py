@@ -85,7 +85,7 @@ def _page(query: Query, instances: list[tuple[Any, list[Any]]]) -> Reply:
     return Reply({"task_instances": listed, "total_entries": total, **views.NO_CURSORS})
 
 
-def _row(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance, position: int) -> dict[str, Any]:
+def _row(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance, position: int) -> dict[str, object]:
     return {
         "of": (found, each),
         "id": position,

@@ -7,7 +7,7 @@ import uuid
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import configmap_pb2, control_pb2, workflow_pb2
@@ -126,6 +126,6 @@ def _explained(table: Element | None, trace: decisions.Trace) -> Item:
     return {"decisionDefinitionType": "DECISION_TABLE", "evaluatedInputs": inputs, "matchedRules": matched}
 
 
-def _cell(kind: str, column: Element, value: Any) -> Item:
+def _cell(kind: str, column: Element, value: object) -> Item:
     name = column.get("label") or column.get("name")
     return {f"{kind}Id": column.id, f"{kind}Name": name, f"{kind}Value": encode(value)}

@@ -91,7 +91,7 @@ def run_in(search: Search) -> int:
     return 0 if key is None else keys.number(key, "filter.processInstanceKey")
 
 
-def _rank(name: str, value: Any) -> tuple[bool, Any]:
+def _rank(name: str, value: Any) -> tuple[bool, object]:
     return value is None, 0 if value is None else int(value) if name.endswith("Key") else value
 
 

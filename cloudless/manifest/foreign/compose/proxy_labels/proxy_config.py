@@ -166,7 +166,7 @@ def _middleware(
     defined: Definition,
     services: Mapping[str, Labelled],
     checker_url: Callable[[str, At], str],
-) -> dict[str, Any]:
+) -> dict[str, object]:
     """One that cannot be honoured refuses nothing here. It closes the routes that use it."""
     effects, at, secret = defined.effects, defined.at, _secret(config, defined.effects)
     made: dict[str, Any] = stated(
@@ -188,7 +188,7 @@ def _middleware(
     return made
 
 
-def _invalid(made: dict[str, Any], at: At) -> str:
+def _invalid(made: dict[str, object], at: At) -> str:
     decoder = Decoder("")
     spec = ProxyConfigSpec(middlewares=(decoder.object(ProxyMiddleware, native(made, at), ""),))
     problems = [each.message for each in decoder.problems]

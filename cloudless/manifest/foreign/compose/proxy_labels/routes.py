@@ -144,7 +144,7 @@ def _declare(project: Project, route: Route, service: str | None, secret: str) -
     return target
 
 
-def _stripped(match: Match, steps: list[dict[str, Any]]) -> tuple[str, list[dict[str, Any]]]:
+def _stripped(match: Match, steps: list[dict[str, Any]]) -> tuple[str, list[dict[str, object]]]:
     """Moves a step that always strips the same prefix into the rule, where the proxy also keeps the result from
     being a protected path."""
     at = next((n for n, step in enumerate(steps) if _READING_PATH & {*step, step.get("check")}), 0)

@@ -61,7 +61,7 @@ def user_ids(mounter: Mounter) -> tuple[int, int] | None:
 
 def packed(
     mounter: Mounter, project: Project, name: str, files: list[File], at: At, *, versioned: bool = False
-) -> tuple[dict[str, Any], str]:
+) -> tuple[dict[str, object], str]:
     """Declares the resources `name`. Returns a native volume of these files, and the resources' names for a message.
 
     With `versioned`, the config map is immutable and named after its content. Nodes write the files of an immutable
