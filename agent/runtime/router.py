@@ -389,7 +389,7 @@ async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:
     except CloudlessError as error:
         return error
     except OSError as error:  # includes TimeoutError
-        return Unavailable(f"cannot list the replicas of runtime {runtime.name}: {error or 'timed out'}")
+        return Unavailable(f"cannot list the replicas of runtime {runtime.name}: {str(error) or 'timed out'}")
 
 
 def _container(sandbox: Sandbox, container: Container, source: Source) -> Container:

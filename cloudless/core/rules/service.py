@@ -198,7 +198,7 @@ def _outside(spec: ServiceSpec) -> Iterator[Violation]:
             yield Violation(path, f"{address} is already listed in {places[address]}", "remove one of the two")
     for index, port in enumerate(spec.ports if given else ()):
         if port.target_port and not port.target_port.isdigit():
-            remedy = "use the numeric id"
+            remedy = "use the port's number"
             yield Violation(f"spec.ports[{index}].targetPort", "external addresses have no named ports", remedy)
         if port.is_published:
             remedy = "remove it, or the addresses"

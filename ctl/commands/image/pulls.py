@@ -109,7 +109,8 @@ def prune(
     code = 0
     for node, outcome in zip(wanted, gather(map(pruner, wanted), threads=NODES_AT_ONCE), strict=True):
         if isinstance(outcome, CloudlessError):
-            code = code or app.note_error(outcome, f"node/{node}: {outcome.message}")
+            exit_code = app.note_error(outcome, f"node/{node}: {outcome.message}")
+            code = code or exit_code
             continue
         for image in outcome:
             app.print(f"node/{node}: removed {image.reference} ({rough_bytes(image.size_bytes)})")
@@ -146,7 +147,8 @@ def _pull_on(app: App, images: tuple[str, ...], nodes: list[str]) -> int:
     code = 0
     for (node, image), outcome in zip(work, outcomes, strict=True):
         if isinstance(outcome, CloudlessError):
-            code = code or app.note_error(outcome, f"node/{node}: {image}: {outcome.message}")
+            exit_code = app.note_error(outcome, f"node/{node}: {image}: {outcome.message}")
+            code = code or exit_code
             continue
         size = rough_bytes(outcome.size_bytes)
         where = f", from node {', '.join(outcome.from_nodes)}" if outcome.from_nodes else ""

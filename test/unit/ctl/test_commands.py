@@ -669,6 +669,14 @@ def test_nodes_pull_and_prune_images(ctl: Ctl, fabric: Control) -> None:
     assert "nginx:1.27: the registry is away" in refused.err
 
 
+@pytest.mark.parametrize(("words", "method"), [(("pull", "nginx:1.27"), "PullImage"), (("prune",), "PruneImages")])
+def test_every_node_that_fails_to_pull_or_prune_is_named(ctl: Ctl, fabric: Control, words: tuple, method: str) -> None:
+    fabric.proxy.fail(method, FailedPrecondition("its disk is full"), times=2)
+    failed = ctl("image", *words, "--node", "n1", "--node", "n2")
+    assert failed.code == 1
+    assert [line.split(": ")[1] for line in failed.err.splitlines() if "disk is full" in line] == ["node/n1", "node/n2"]
+
+
 def test_events_are_listed_and_filtered(ctl: Ctl, control: Control) -> None:
     control.add_node("n1")
     control.apply(WEB.replace("replicas: 2", "replicas: 0"))

@@ -74,6 +74,15 @@ async def test_refusals(two) -> None:
     assert lonely.runtime_name(sandbox("r", PROCESS).spec) == ""
 
 
+async def test_a_listing_that_times_out_names_that_cause(two, monkeypatch) -> None:
+    async def times_out(_):
+        raise TimeoutError
+
+    monkeypatch.setattr(FakeRuntime, "list", times_out)
+    with pytest.raises(Unavailable, match="runtime containerd: timed out"):
+        await two[0].list()
+
+
 async def test_list_fails_when_one_runtime_is_unreachable(two) -> None:
     router, _, other = two
     other.reachable = False
