@@ -1,4 +1,4 @@
-"""Imports are most of the time of an everyday command, so these tests pin them. Import the rest where it is used."""
+"""Imports are most of the time of an everyday command, so these tests name those that it must not make."""
 
 from __future__ import annotations
 
@@ -29,6 +29,17 @@ spec: {containers: [{name: web, image: nginx}]}
 """
 NEVER = {"asyncio", "cryptography", "grpc.aio", "opentelemetry", "prometheus_client", "rich", "structlog"}
 DOMAIN_MODEL = {"msgspec", "cloudless.core.spec", "cloudless.manifest"}
+# Each name stands for a module and all that are below it.
+OF_OTHER_JOBS = {
+    f"cloudless.{name}"
+    for name in (
+        "agent", "airflow_runtime", "archive", "backups", "batch", "console", "coordinator", "dask", "dev",
+        "discovery.mdns", "problems", "release", "s3", "workflow", "core.declarations", "manifest.docs",
+        "manifest.foreign.compose", "manifest.foreign.kubernetes", "resources.workflow", "ctl.resources.dags",
+        "ctl.commands.backup", "ctl.commands.dashboard", "ctl.commands.doctor", "ctl.commands.machine",
+        "ctl.commands.map", "ctl.commands.workflow",
+    )
+}  # fmt: skip
 
 
 def imported(ctl: Ctl, program: str, *words: str) -> set[str]:
@@ -39,27 +50,26 @@ def imported(ctl: Ctl, program: str, *words: str) -> set[str]:
 
 
 @pytest.mark.parametrize(
-    ("command", "own_modules_max", "unused"),
+    ("command", "unused"),
     [
-        ("get nodes", 95, DOMAIN_MODEL),
-        ("get workloads", 100, DOMAIN_MODEL),
-        ("get replicas", 95, DOMAIN_MODEL),
-        ("describe workload web", 112, DOMAIN_MODEL),
-        ("logs web", 120, DOMAIN_MODEL),
-        ("scale web --replicas 2", 106, DOMAIN_MODEL),
-        ("apply -f -", 196, {"cloudless.problems", "cloudless.ctl.resources.workload.describe"}),
+        ("get nodes", DOMAIN_MODEL),
+        ("get workloads", DOMAIN_MODEL),
+        ("get replicas", DOMAIN_MODEL),
+        ("describe workload web", DOMAIN_MODEL),
+        ("logs web", DOMAIN_MODEL),
+        ("scale web --replicas 2", DOMAIN_MODEL),
+        ("apply -f -", {"cloudless.ctl.resources.workload.describe"}),
     ],
 )
-def test_an_everyday_command_imports_little(ctl: Ctl, command: str, own_modules_max: int, unused: set[str]) -> None:
+def test_an_everyday_command_imports_little(ctl: Ctl, command: str, unused: set[str]) -> None:
     # As after a user's first command, the certificate's validity is known and it is not due for renewal.
     contexts.update(ctl.config, lambda known: known.merge(replace(known.get(), not_before_ms=1, expires_at_ms=2**43)))
     ctl.control.add_node("n1")
     assert ctl("apply", "-f", "-", stdin=WORKLOAD.encode()).code == 0
     ctl.control.script.logs["web-00000"] = b"ready\n"
     modules = imported(ctl, RUN, *command.split())
-    assert modules & (NEVER | unused) == set()
-    own = sorted(name for name in modules if name.startswith("cloudless."))
-    assert len(own) <= own_modules_max, " ".join(own)
+    forbidden = tuple(f"{name}." for name in NEVER | OF_OTHER_JOBS | unused)
+    assert sorted(name for name in modules if f"{name}.".startswith(forbidden)) == []
 
 
 def test_tables_of_common_types_need_no_domain_model(ctl: Ctl) -> None:
