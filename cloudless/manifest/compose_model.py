@@ -36,7 +36,7 @@ class ComposeModel:
         defined = self.services
         return {profile for name in services for profile in _words(defined[name].get("profiles"))}
 
-    def volumes_of(self, services: Iterable[str]) -> dict[str, Mapping[str, Any]]:
+    def volumes_of(self, services: Iterable[str]) -> dict[str, Mapping[str, object]]:
         """The top-level volumes that these services mount. Compose ignores the others."""
         defined = self.services
         mounts = (each for name in services if isinstance(own := defined[name].get("volumes"), list) for each in own)

@@ -6,7 +6,7 @@ The problems, `backup status` and the last line of `compose up` all use these wo
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cloudless.api.v1 import volumesnapshot_pb2
 from cloudless.problems.model import Facts
@@ -29,7 +29,7 @@ class Gap(NamedTuple):
     next_step: str
 
 
-def snapshot_policy(volume: volume_pb2.PersistentVolume) -> Any:
+def snapshot_policy(volume: volume_pb2.PersistentVolume) -> volume_pb2.SnapshotPolicy:
     return volume.status.snapshots if volume.status.HasField("snapshots") else volume.spec.snapshots
 
 

@@ -232,7 +232,7 @@ class Driver:
         self.reads.refuse_all(error)
         self.changes.fail(error)
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def spawn(self, work: Coroutine[object, object, None]) -> None:
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._ended)

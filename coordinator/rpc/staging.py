@@ -48,7 +48,7 @@ class _StagedStore:
     def __getattr__(self, name: str) -> object:
         return getattr(self._store, name)
 
-    async def propose(self, command: Command, *, actor: str, **options: Any) -> ApplyResult:
+    async def propose(self, command: Command, *, actor: str, **options: object) -> ApplyResult:
         if isinstance(command, RecordEvent):  # a denial is recorded although nothing else is
             return await self._store.propose(command, actor=actor) if self._records_events else ApplyResult(True)
         before = self.snapshot

@@ -92,7 +92,7 @@ class LeaderLoop(ABC):
         """Requests a step as soon as the current step, if any, has finished."""
         self.__woken.set()
 
-    def spawn(self, work: Coroutine[Any, Any, None], *, ends_with_term: bool = True) -> asyncio.Task[None]:
+    def spawn(self, work: Coroutine[object, object, None], *, ends_with_term: bool = True) -> asyncio.Task[None]:
         """Runs `work` beside the steps. It is cancelled when the loop stops, at the latest."""
         task = asyncio.create_task(work, name=self.name)
         self.__tasks[task] = ends_with_term

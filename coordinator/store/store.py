@@ -303,7 +303,7 @@ class Store(Generic[S]):
 
     async def propose(
         self,
-        command: Any,
+        command: object,
         *,
         actor: str,
         request_id: str | None = None,

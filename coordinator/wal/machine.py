@@ -42,7 +42,7 @@ class Machine(Protocol[S]):
 
     def entry(
         self,
-        command: Any,
+        command: object,
         *,
         state: S,
         actor: str,

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.wording import counted
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import run_pb2, task_pb2
 
 _MESSAGE_CHARACTERS_MAX: Final = 300
 
@@ -18,7 +21,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _incidents(facts: Facts) -> Iterator[Problem]:
-    by_workflow: dict[tuple[str, str], list[Any]] = defaultdict(list)
+    by_workflow: dict[tuple[str, str], list[run_pb2.Incident]] = defaultdict(list)
     for incident in facts.incidents:
         by_workflow[incident.namespace, incident.workflow].append(incident)
     for (namespace, workflow), incidents in by_workflow.items():
@@ -30,7 +33,7 @@ def _incidents(facts: Facts) -> Iterator[Problem]:
 
 
 def _undelivered(facts: Facts) -> Iterator[Problem]:
-    by_workflow: dict[tuple[str, str], list[Any]] = defaultdict(list)
+    by_workflow: dict[tuple[str, str], list[task_pb2.HumanTask]] = defaultdict(list)
     for task in facts.tasks:
         if task.undelivered:  # an older coordinator ignores the filter
             by_workflow[task.namespace, task.workflow].append(task)

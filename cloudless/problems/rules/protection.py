@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
 from cloudless.problems.model import Facts, Problem, Severity
@@ -24,7 +24,7 @@ _Finding = tuple[Severity, str, str, str]  # and the reason, cause and next step
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
-    taken: dict[tuple[str, str], list[Any]] = defaultdict(list)
+    taken: dict[tuple[str, str], list[volumesnapshot_pb2.VolumeSnapshotStatus]] = defaultdict(list)
     for snapshot in facts.snapshots:
         taken[snapshot.metadata.namespace, snapshot.spec.volume].append(snapshot.status)
     for volume in facts.volumes:

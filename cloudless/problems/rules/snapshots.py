@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
@@ -34,7 +34,7 @@ def has_failed(snapshot: pb.VolumeSnapshot, volume: volume_pb2.PersistentVolume)
 
 def problems(facts: Facts) -> Iterator[Problem]:
     volumes = {(each.metadata.namespace, each.metadata.name): each for each in facts.volumes if not each.deleting}
-    by_volume: dict[tuple[str, str], list[Any]] = defaultdict(list)
+    by_volume: dict[tuple[str, str], list[pb.VolumeSnapshot]] = defaultdict(list)
     for snapshot in sorted(facts.snapshots, key=lambda each: each.created_at_ms):
         if not snapshot.deleting and (key := (snapshot.metadata.namespace, snapshot.spec.volume)) in volumes:
             by_volume[key].append(snapshot)

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.core.syntax.labels import is_dns_label, is_dns_name
 from cloudless.core.violations import Violation
+
+if TYPE_CHECKING:
+    from cloudless.api.v1 import volume_pb2
 
 KEEP: Final = 7  # default number of scheduled snapshots to keep
 KEEP_MAX: Final = 200
@@ -42,7 +45,7 @@ class SnapshotDestination:
         return "/" in self.secret
 
 
-def location_of(to: SnapshotDestination) -> str:
+def location_of(to: SnapshotDestination | volume_pb2.SnapshotDestination) -> str:
     return "/".join(part.strip("/") for part in (to.endpoint, to.bucket, to.prefix) if part)
 
 

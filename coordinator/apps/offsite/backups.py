@@ -170,7 +170,7 @@ def _volume(state: State, volume: PersistentVolume) -> pb.AppBackupVolume:
     )
 
 
-def _routes_by_hand(present: Members, own: Members) -> dict[Name, Any]:
+def _routes_by_hand(present: Members, own: Members) -> dict[Name, object]:
     """The ingresses of no app that route only to this one."""
     found = {}
     for name, record in present.items():
@@ -181,7 +181,7 @@ def _routes_by_hand(present: Members, own: Members) -> dict[Name, Any]:
     return found
 
 
-def _policies_by_hand(present: Members, workloads: list[WorkloadRecord]) -> dict[Name, Any]:
+def _policies_by_hand(present: Members, workloads: list[WorkloadRecord]) -> dict[Name, object]:
     """Returns the network policies and disruption budgets of no app that select one of these workloads."""
     labels = [replica_labels(each.metadata, each.spec) for each in workloads]
     return {

@@ -19,7 +19,7 @@ import random
 import socket
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 import structlog
 from prometheus_client import Counter, Gauge
@@ -203,7 +203,7 @@ class TlsTransport:
         CONNECTIONS.labels("in").set(len(self._callers))
         CONNECTIONS.labels("out").set(sum(peer.connection is not None for peer in self._peers.values()))
 
-    def spawn(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
+    def spawn(self, work: Coroutine[object, object, None], name: str) -> asyncio.Task[None]:
         return self._tasks.spawn(work, name=name)
 
     async def _accept(self) -> None:

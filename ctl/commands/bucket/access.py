@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import shlex
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -140,7 +140,7 @@ def _row(key: bucket_pb2.BucketKey, now_ms: int, *, active: bool) -> tuple[str, 
     return key.id, key.bucket or "*", access, key.name, key.owner, expires, age(key.created_at_ms, now_ms)
 
 
-def _plain(key: bucket_pb2.BucketKey) -> dict[str, Any]:
+def _plain(key: bucket_pb2.BucketKey) -> dict[str, object]:
     return {
         "accessKeyId": key.id,
         "namespace": key.namespace,

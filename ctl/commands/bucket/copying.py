@@ -123,7 +123,7 @@ def _upload(transfers: Transfers, source: str, goal: Location, *, recursive: boo
         transfers.add(Job(path), partial(_send, transfers, place, only_files=True))
 
 
-def _send(transfers: Transfers, place: Location, job: Job, *, only_files: bool) -> Any:
+def _send(transfers: Transfers, place: Location, job: Job, *, only_files: bool) -> object:
     import mimetypes
 
     if only_files and not stat.S_ISREG(os.lstat(job.name).st_mode):
@@ -164,7 +164,7 @@ def _objects(client: Any, origin: Location, *, recursive: bool) -> Iterator[tupl
         raise NotFound(f"there are no objects in {Location(origin.bucket, origin.folder)}", reason="NoSuchKey")
 
 
-def _download(transfers: Transfers, place: Location, target: str, relative: str | None, job: Job) -> Any:
+def _download(transfers: Transfers, place: Location, target: str, relative: str | None, job: Job) -> object:
     """If `relative` is None, `target` is the file. Otherwise the file is at `relative` below `target`."""
     file: Any
     if relative is not None and relative.endswith("/") and not job.size_bytes:  # a directory marker
@@ -178,7 +178,7 @@ def _download(transfers: Transfers, place: Location, target: str, relative: str 
     return transfers.manager.download(place.bucket, place.key, file, None, [job])
 
 
-def _copy(transfers: Transfers, place: Location, goal: Location, job: Job) -> Any:
+def _copy(transfers: Transfers, place: Location, goal: Location, job: Job) -> object:
     from cloudless.ctl.commands.bucket.transfers import PART_BYTES
 
     headers = {}

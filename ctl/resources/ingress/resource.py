@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
 STUB: Final = Stub(registered("Ingress"))
 _LISTED_MAX: Final = 3
-# up to this many are written in order, so that one can take over a route that an earlier one releases
 
 
 def some(names: Sequence[str]) -> str:
